@@ -17,13 +17,14 @@ from lab.hosts.draining import (
     running_servers,
     start,
     wait_draining,
+    wait_in_ruleset,
     wait_no_leftovers,
 )
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import STEADY, VIP4, VIP6, group, hand_over, start_cluster, wait_master
 from lab.traffic import answering
 from lab.traffic.mixed_clients import MixedClients
-from lab.traffic.silent_clients import LIMIT_S, STRICT_FIREWALL, Clients, Server, ask, wait_outcome, wait_rules
+from lab.traffic.silent_clients import LIMIT_S, STRICT_FIREWALL, Clients, Server, ask, serve, wait_outcome, wait_rules
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
@@ -147,10 +148,34 @@ def test_clients_on_the_members_continue_except_on_the_successor(lab, servers):
         lost = [client for address in LOCAL for client in on_b.open(address, ["waits"])]
         hand_over(a, b, to=b.host.address())
         wait_outcome(lost, "reset")
-        assert "client runs on the new master" in wait_draining(a, "Draining", connections=8, reset=2)["reason"]
+        assert "their client runs on it" in wait_draining(a, "Draining", connections=8, reset=2)["reason"]
         assert answers(kept) == "aaaaaa"
         new = connect(on_a, LOCAL) + connect(in_container, LOCAL)
         assert answers(new) == answers(new) == "bbbb"
+
+
+@pytest.mark.slow
+def test_the_probes_return_although_all_clients_are_local_containers(lab, servers):
+    a, b = start(lab)
+    with Clients(lab["A"].namespace) as in_container:
+        old = connect(in_container, LOCAL)
+        hand_over(a, b)
+        time.sleep(4)
+        assert answers(old) == "aa"
+
+
+@pytest.mark.slow
+def test_connections_that_were_idle_when_the_setting_came_drain_too(lab):
+    members = start_cluster(lab, 2, addresses=LOCAL, **STEADY)
+    with serve(lab["a"].namespace, "a"), Clients(lab.client.namespace) as clients:
+        old = connect(clients, LOCAL)
+        for member, advskew in zip(members, (0, 50), strict=True):
+            member.configure([group(addresses=LOCAL, advskew=advskew, drain_for="1h", **STEADY | PATIENT)])
+            member.request("reload")
+            wait_in_ruleset(member.host, "kubecarp-draining")
+        hand_over(*members)
+        time.sleep(2)
+        assert answers(old) == "aa"
 
 
 @pytest.mark.slow
@@ -270,10 +295,12 @@ def test_nat_entries_of_an_earlier_failover_do_not_count(lab, clients):
     assert (done.returncode, done.stdout.splitlines()[-1]) == (0, "web: all connections have finished")
 
 
-def test_the_command_waits_for_the_last_connection(lab, clients):
+@pytest.mark.slow
+def test_the_command_waits_for_the_last_connection(lab):
+    answering.serve(lab, lab["a"])
     a, _ = start(lab, **PATIENT)
-    old = connect(clients, LOCAL)
-    with ThreadPoolExecutor(1) as pool:
+    with ThreadPoolExecutor(1) as pool, Clients(lab.client.namespace) as clients:
+        old = connect(clients, LOCAL)
         command = pool.submit(a.cli, "demote", "web", "--drain")
         wait_draining(a, "Draining", connections=2)
         time.sleep(1)

@@ -212,7 +212,7 @@ def test_a_group_that_cannot_drain_says_so_and_resets_its_clients(lab, clients, 
     }[setting]
     a, b = start(lab, reset_after="3s", **{setting: value})
     opened = open_all(clients, b)
-    assert "drain_for: has no effect" in "".join(a.cli("check", str(a.config_path)).stdout)
+    assert "drain_for: has no effect" in a.cli("check", str(a.config_path)).stderr
     refused = a.cli("handover", "web", "--drain")
     assert (refused.returncode, a.state) == (1, "MASTER")
     assert "nothing was moved, because group web cannot drain: the setting has no effect" in refused.stderr

@@ -1,4 +1,4 @@
-"""Lists the connections in the kernel's conntrack table, and changes or deletes single entries.
+"""Lists the kernel's conntrack table, and adds, changes or deletes single entries.
 
 A deletion always identifies exactly one connection. New kernels can delete by a filter, but a
 kernel that does not support the filter may delete all connections of the host instead.
@@ -14,6 +14,7 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
 from carp_common.kernel.nft_encoding import (
     ACK,
+    CREATE,
     DUMP,
     IPV4,
     IPV6,
@@ -26,6 +27,7 @@ from carp_common.kernel.nft_encoding import (
 # The bits of ``Connection.status``.
 SEEN_REPLY = 0x2
 ASSURED = 0x4
+_CONFIRMED = 0x8
 TRANSLATED = 0x20
 """The destination of the connection was translated (DNAT)."""
 
@@ -46,11 +48,14 @@ _ORIGINAL = 1
 _REPLY = 2
 _STATUS = 3
 _PROTOCOL_INFO = 4
+_TIMEOUT = 7
 _ID = 12
 _ZONE = 18
 _STATUS_MASK = 26
 _TUPLE_IP = 1
 _TUPLE_PROTO = 2
+_SOURCE_ATTRIBUTE = {4: 1, 16: 3}
+"""By the length of an address. The attribute of the destination is the next one."""
 _PROTO_NUM = 1
 _PROTO_SRC_PORT = 2
 _PROTO_DST_PORT = 3
@@ -60,6 +65,9 @@ _PROTOINFO_TCP = 1
 _PROTOINFO_TCP_STATE = 1
 _PROTOINFO_TCP_FLAGS = (4, 5)  # of both directions
 _BE_LIBERAL = bytes([0x08, 0x08])  # IP_CT_TCP_FLAG_BE_LIBERAL, and the same as the mask
+_ANY_WINDOW = b"".join(attribute(kind, _BE_LIBERAL) for kind in _PROTOINFO_TCP_FLAGS)
+_ESTABLISHED_S = 5 * 86_400
+"""The default of ``nf_conntrack_tcp_timeout_established``."""
 
 
 class Direction(NamedTuple):
@@ -135,9 +143,38 @@ def delete_connections(netfilter: Netfilter, unwanted: Iterable[Connection]) -> 
 
 def stop_checking_windows(netfilter: Netfilter, chosen: Iterable[Connection]) -> None:
     """Let the packets of these TCP connections pass whatever their numbers are. Raises OSError."""
-    flags = (attribute(kind, _BE_LIBERAL) for kind in _PROTOINFO_TCP_FLAGS)
-    change = nested(_PROTOCOL_INFO, nested(_PROTOINFO_TCP, *flags))
+    change = nested(_PROTOCOL_INFO, nested(_PROTOINFO_TCP, _ANY_WINDOW))
     _request_for_each(netfilter, chosen, _NEW, change)  # Without CREATE, this only updates.
+
+
+def add_established(netfilter: Netfilter, originals: Iterable[Direction]) -> None:
+    """Add entries for open TCP connections whose packets conntrack has not seen.
+
+    If the kernel refuses one, for example because its table is full, the others are still added.
+    """
+    state = attribute(_PROTOINFO_TCP_STATE, bytes([ESTABLISHED]))
+    fields = (
+        number(_STATUS, SEEN_REPLY | ASSURED | _CONFIRMED)
+        + number(_TIMEOUT, _ESTABLISHED_S)
+        + nested(_PROTOCOL_INFO, nested(_PROTOINFO_TCP, state, _ANY_WINDOW))
+    )
+    for original in originals:
+        protocol, source, source_port, destination, destination_port = original
+        reply = Direction(protocol, destination, destination_port, source, source_port)
+        body = _encode(_ORIGINAL, original) + _encode(_REPLY, reply) + fields
+        family = IPV4 if len(source) == 4 else IPV6
+        with contextlib.suppress(OSError):
+            netfilter.ask(message(_NEW, ACK | CREATE, family, body, subsystem=_CONNTRACK))
+
+
+def _encode(kind: int, direction: Direction) -> bytes:
+    source_kind = _SOURCE_ATTRIBUTE[len(direction.source)]
+    addresses = attribute(source_kind, direction.source)
+    addresses += attribute(source_kind + 1, direction.destination)
+    transport = attribute(_PROTO_NUM, bytes([direction.protocol]))
+    transport += attribute(_PROTO_SRC_PORT, direction.source_port.to_bytes(2))
+    transport += attribute(_PROTO_DST_PORT, direction.destination_port.to_bytes(2))
+    return nested(kind, nested(_TUPLE_IP, addresses), nested(_TUPLE_PROTO, transport))
 
 
 def _request_for_each(

@@ -171,7 +171,7 @@ GROUP_REPORT = Record(
         state=Text("Serving on the master, Draining, Idle or Off.", longest=16),
         connections=Number("How many are still open, rounded up to one significant digit."),
         reset=Number("How many could not be finished."),
-        reason=Text("Why they could not, or why the state is Off.", longest=1024),
+        reason=Text("Why they could not, or why a move would reset them.", longest=1024),
     ),
     forwardingFault=Text(
         "Why this node cannot pass packets on to the pods of the group's Services.", longest=1024

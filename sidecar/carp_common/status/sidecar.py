@@ -158,7 +158,7 @@ class DrainingStatus(TypedDict):
     reset: int
     """How many could not be finished."""
     reason: str
-    """Why they could not, or why the state is ``Off``."""
+    """Why they could not. With ``Serving`` or ``Off``, why a move would reset them."""
 
 
 class BackupFault(TypedDict):

@@ -100,6 +100,7 @@ class GroupClients:
         if not isinstance(self._phase, Master) and self._member.role().is_master:
             self.review()
         if not isinstance(self._phase, Backup):
+            self._member.drainer.observe(records)
             # Another master forwards the replies for its own clients while it lacks the addresses.
             own = self.addresses
             self._phase.observe(

@@ -46,7 +46,10 @@ class Kind(IntEnum):
     ASK = 3
     """I have become master. Do you still serve?"""
     RESET = 4
-    """These connections of an earlier master have ended while I was master."""
+    """These connections of an earlier master have ended while I was master.
+
+    A master sends it too, to the former masters to which it passes packets.
+    """
     KNOWS_HOMES = 5
     """A master of 0.5.0 sends ``HOME`` only after this. It precedes ``ASK``."""
     HELD = 6

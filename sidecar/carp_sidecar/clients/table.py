@@ -121,6 +121,10 @@ class Table:
         """Return the numbers of a connection, or ``CLOSED`` if it is not in the table."""
         return self.own.get(key) or self.inherited.get(key, CLOSED)
 
+    def was_inherited(self, key: bytes) -> bool:
+        """Return whether an earlier master has listed a connection that is still open."""
+        return key in self.inherited or key in self._arrived
+
     def observe(self, records: Iterable[Record]) -> list[Record]:
         """Apply the reports of this host's kernel, and return those that change the table."""
         changes = []

@@ -43,14 +43,14 @@ def _groups_to_wait_for(groups: Mapping[str, GroupStatus]) -> Iterator[str]:
     """Yield the groups with connections here. Raises CommandFailed if one would reset them."""
     for name, group in groups.items():
         draining = group.get("draining")
-        if draining and draining["state"] in (DrainingState.SERVING, DrainingState.DRAINING):
-            yield name
-        elif group["state"] == "MASTER":
-            why = draining["reason"] if draining else "it has no drain_for in the configuration"
+        why = draining["reason"] if draining else "it has no drain_for in the configuration"
+        if group["state"] == "MASTER" and why:
             raise CommandFailed(
                 f"nothing was moved, because group {name} cannot drain: {why}; "
                 "without --drain, the move resets its connections"
             )
+        if draining and draining["state"] in (DrainingState.SERVING, DrainingState.DRAINING):
+            yield name
 
 
 def _wait(

@@ -124,15 +124,15 @@ def plan_routes(
         pairs.append(_encode_route(route, index, on_link))
         names.append(f"route {route}")
     for rule in group.rules:
-        pairs.append(encode_rule(rule, rule.version))
+        pairs.append(_encode_rule(rule, rule.version))
         names.append(f"rule {rule}")
     for version, rule in _reply_rules(group, parent):
         # A reply uses a route of the main table, unless that is the default route. Only in that
         # case is it looked up in the table of the group.
         main_first = replace(rule, table=MAIN_TABLE, priority=RULE_PRIORITY - 1)
         pairs += [
-            encode_rule(main_first, version, without_default=True),
-            encode_rule(rule, version),
+            _encode_rule(main_first, version, without_default=True),
+            _encode_rule(rule, version),
         ]
         names += [f"rule {main_first}", f"rule {rule}"]
     additions = tuple(add for add, _ in pairs)
@@ -235,7 +235,7 @@ def _encode_route(route: Route, index: int, on_link: bool) -> tuple[bytes, bytes
 
 
 @lru_cache(_CACHE_SIZE)
-def encode_rule(rule: Rule, version: int, *, without_default: bool = False) -> tuple[bytes, bytes]:
+def _encode_rule(rule: Rule, version: int, *, without_default: bool = False) -> tuple[bytes, bytes]:
     """Return the requests that add and remove a policy rule.
 
     We always set a priority, because otherwise the kernel would add a duplicate each time.

@@ -19,6 +19,7 @@ def main():
             wait_draining(master, "Idle")
         old = [clients.connect(address) for address in ADDRESSES]
         silent = [client for address in ADDRESSES for client in clients.open(address, ["waits"])]
+        a.host.namespace.run("conntrack", "-D", "-d", ADDRESSES[0])  # as if they were older than the setting
         hand_over(a, b)
         wait_in_ruleset(b.host, "dup to")
         time.sleep(PATIENCE_S + 2)  # Without its probes, the draining would end in this time.

@@ -1200,7 +1200,7 @@ spec:
                         reason:
                           type: string
                           maxLength: 1024
-                          description: Why they could not, or why the state is Off.
+                          description: Why they could not, or why a move would reset them.
                     forwardingFault:
                       type: string
                       maxLength: 1024

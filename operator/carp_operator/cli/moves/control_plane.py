@@ -6,9 +6,12 @@ configuration file. No object describes its state, so we query it with ``kubectl
 
 import json
 import subprocess
+from collections.abc import Callable
+from typing import TypeVar
 
 from carp_common.output import shell_quote
-from carp_common.status.sidecar import SidecarStatus
+from carp_common.status.notes import describe_draining
+from carp_common.status.sidecar import DrainingState, GroupStatus, SidecarStatus
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import CONTROL_PLANE_LABEL
 from carp_operator.cli.pod_exec import error_output, run_sidecar
@@ -17,6 +20,7 @@ from carp_operator.cli.snapshot import Snapshot
 from carp_operator.cli.text import listed
 from carp_operator.cli.waiting import Deadline
 
+_T = TypeVar("_T")
 _EXEC_TIMEOUT_S = 15
 
 
@@ -53,16 +57,41 @@ class StaticSidecar:
             f"after {timeout_s:g} s, the handover in {self._pod} is not done: {last_error}"
         )
 
+    def wait_drained(self, timeout_s: float) -> str:
+        """Wait for the connections of groups with ``drain_for``, and describe any resets.
+
+        A reset is no error here, because the watches of a cluster never end by themselves.
+        """
+        problem = ""
+        for _ in Deadline(timeout_s, self._session.clock):
+            try:
+                statuses = self._read(
+                    lambda groups: [one["draining"] for one in groups if "draining" in one]
+                )
+            except _NoStatus as error:
+                problem = str(error)
+                continue
+            problem = "; ".join(filter(None, map(describe_draining, statuses)))
+            if all(status["state"] != DrainingState.DRAINING for status in statuses):
+                return problem
+        raise OperatorError(f"after {timeout_s:g} s, {self._pod} has not drained: {problem}")
+
     def _master_groups(self) -> dict[str, list[str]]:
         """Return the addresses of each group that this sidecar is master of."""
+        return self._read(
+            lambda groups: {
+                group["name"]: [entry["address"] for entry in group["addresses"]]
+                for group in groups
+                if group["state"] == "MASTER"
+            }
+        )
+
+    def _read(self, select: Callable[[list[GroupStatus]], _T]) -> _T:
+        """Return what ``select`` takes from the status of the groups."""
         process = self._run("status", "--output=json")
         try:
             status: SidecarStatus = json.loads(process.stdout)
-            return {
-                group["name"]: [entry["address"] for entry in group["addresses"]]
-                for group in status["groups"]
-                if group["state"] == "MASTER"
-            }
+            return select(status["groups"])
         except (ValueError, KeyError, TypeError):
             cause = error_output(process) or "no answer"
             raise _NoStatus(f"the pod {self._pod} gave no status: {cause}") from None

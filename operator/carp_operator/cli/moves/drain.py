@@ -115,17 +115,19 @@ def command(
     if node not in node_names:
         raise OperatorError(unknown("node", node, sorted(node_names)))
     if move:
-        _move_control_plane(session, snapshot, node, min(timeout, _MOVE_TIMEOUT_S))
-    resets: list[str] = []
+        _move_control_plane(session, snapshot, node, timeout, wait=wait)
+    has_reset = False
     if wait:
         _check_can_wait(snapshot, node)
+        awaited = draining.pending(snapshot.carp_nodes.get(node))
         _wait_for_connections(session, screen, node, timeout, has_detour=_has_detour(snapshot))
         snapshot = session.cluster.snapshot()  # The first one may be minutes old by now.
         status = evaluate(snapshot, session.cluster_time())
-        resets = draining.resets(snapshot.carp_nodes.get(node))
+        for group, message in draining.resets(snapshot.carp_nodes.get(node)).items():
+            # A node remembers its resets until it is master again, which may take weeks.
+            has_reset |= group in awaited
+            click.echo(f"{'error' if group in awaited else 'note'}: {clean(message)}", err=True)
     open_connections = _open_connections(snapshot.carp_nodes.get(node))
-    for message in resets:
-        click.echo(f"error: {clean(message)}", err=True)
     # Notes go to stderr, so that a script can still parse the JSON or YAML on stdout.
     for finding in status.operator_findings:
         click.echo(f"note: {clean(finding.sentence)}", err=True)
@@ -150,10 +152,12 @@ def command(
         )
     # Any finding about the operator means that it is not running. The statuses are then stale, and
     # the simulation cannot promise that a drain is safe.
-    return FAILED if drain.lost or resets or status.operator_findings else DONE
+    return FAILED if drain.lost or has_reset or status.operator_findings else DONE
 
 
-def _move_control_plane(session: Session, snapshot: Snapshot, node: str, timeout_s: float) -> None:
+def _move_control_plane(
+    session: Session, snapshot: Snapshot, node: str, timeout_s: float, *, wait: bool
+) -> None:
     """Hand over the address of the control plane. Raises OperatorError."""
     pod = snapshot.control_plane.static_pods.get(node) if snapshot.control_plane else None
     if pod is None:
@@ -161,8 +165,11 @@ def _move_control_plane(session: Session, snapshot: Snapshot, node: str, timeout
             f"no static pod of kubecarp on {node} is visible to you; "
             "with systemd, run `carp-sidecar handover GROUP` there"
         )
-    StaticSidecar(session, pod).hand_over(timeout_s)
+    sidecar = StaticSidecar(session, pod)
+    sidecar.hand_over(min(timeout_s, _MOVE_TIMEOUT_S))
     click.echo(f"note: {node} does not have the address of the control plane now", err=True)
+    if wait and (outcome := sidecar.wait_drained(timeout_s)):
+        click.echo(f"note: {clean(outcome)}", err=True)
 
 
 def _detour(node: CarpNode | None) -> DetourReport:

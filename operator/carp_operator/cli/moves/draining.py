@@ -39,15 +39,20 @@ def waiting_for(name: str, node: CarpNode | None) -> str:
     return describe(name, node)
 
 
-def resets(node: CarpNode | None) -> list[str]:
+def pending(node: CarpNode | None) -> list[str]:
+    """Return the groups whose connections need the node."""
+    return _in_state(node, DrainingState.SERVING) + _in_state(node, DrainingState.DRAINING)
+
+
+def resets(node: CarpNode | None) -> dict[str, str]:
     """Return a message for each group that could not finish all connections of its last move."""
-    return [
-        f"the last move of {report.name} reset "
+    return {
+        report.name: f"the last move of {report.name} reset "
         f"{count(report.draining_reset, 'connection', 'connections')}, "
         f"because {report.draining_reason}"
         for report in reports(node)
         if report.draining_reset
-    ]
+    }
 
 
 def _in_state(node: CarpNode | None, state: DrainingState) -> list[str]:

@@ -11,7 +11,7 @@ the master ever resets a client (``rules``).
 A former master does not treat the virtual IPs as local. It therefore answers no ARP and accepts no
 connection. Only the packets that its rules have marked are delivered to its programs (``routes``).
 
-The former master alone decides (``drain``). Four times a second, it asks the current master to pass
+The former master alone decides (``drain``). Every 0.4 s, it asks the current master to pass
 packets, over the channel of the client list. It also sends a *probe*, which takes every way that
 the packets of a client take. When the requests stop, the master stops passing and wakes its clients
 (``passing``). When the probes stop returning, the former master gives up. So a death, a crash, a

@@ -3,21 +3,26 @@
 import asyncio
 import contextlib
 import socket
+import struct
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 from carp_common.kernel import conntrack
+from carp_common.kernel import ip_rules as ip
+from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.table_names import RING_TABLE
 from carp_sidecar.clients import sockets
 from carp_sidecar.clients.inspector import key_of
-from carp_sidecar.clients.table import server_of
+from carp_sidecar.clients.table import client_of, server_of
 from carp_sidecar.runtime.timers import in_slices
 
 _SHORTEST_REST_S = 0.4
 _REST_FACTOR = 10
 """The pause after a census, as a multiple of its duration. It reads the whole conntrack table."""
+_PORTS = struct.Struct("!HH")
 
 
 @dataclass
@@ -28,6 +33,8 @@ class Connections:
     """The handle of each socket."""
     translated: dict[bytes, conntrack.Connection] = field(default_factory=dict)
     """The conntrack entry of each connection to a published port."""
+    has_services: bool = False
+    """Whether the detour passes packets for one of the addresses between the nodes."""
 
 
 class Census:
@@ -39,14 +46,19 @@ class Census:
         self._running = asyncio.Lock()
         self._wanted: set[bytes] = set()
         self._fresh: set[bytes] = set()
+        self._is_urgent = asyncio.Event()
         self._next: asyncio.Task[dict[bytes, Connections] | None] | None = None
         self._rests_until = 0.0
 
-    async def take(self, addresses: Collection[bytes], *, is_first: bool) -> Connections | None:
+    async def take(
+        self, addresses: Collection[bytes], *, is_first: bool = False, is_last: bool = False
+    ) -> Connections | None:
         """Return the result of the next search, or None if the kernel has refused it."""
         self._wanted.update(addresses)
         if is_first:
             self._fresh.update(addresses)
+        if is_first or is_last:
+            self._is_urgent.set()
         if self._next is None:
             self._next = asyncio.create_task(self._run())
         by_address = await asyncio.shield(self._next)
@@ -56,6 +68,7 @@ class Census:
         for address in addresses:
             found.sockets |= by_address[address].sockets
             found.translated |= by_address[address].translated
+            found.has_services |= by_address[address].has_services
         return found
 
     async def delete(self, entries: Collection[conntrack.Connection]) -> None:
@@ -71,11 +84,14 @@ class Census:
 
     async def _run(self) -> dict[bytes, Connections] | None:
         async with self._running:
-            await asyncio.sleep(self._rests_until - self._loop.time())
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(self._rests_until):
+                    await self._is_urgent.wait()
             addresses = self._wanted
             fresh = self._fresh
             self._wanted = set()
             self._fresh = set()
+            self._is_urgent.clear()
             self._next = None
             began_at = self._loop.time()
             try:
@@ -90,11 +106,7 @@ class Census:
 
 
 def _search(addresses: Collection[bytes], fresh: Collection[bytes]) -> dict[bytes, Connections]:
-    """Return the connections by virtual IP, and prepare those at the addresses ``fresh``.
-
-    Conntrack takes a segment outside of its window for invalid. A master ignores such a segment,
-    but a former master would send it back, and the master would reset a living connection.
-    """
+    """Return the connections by virtual IP, and prepare those at the addresses ``fresh``."""
     found: dict[bytes, Connections] = defaultdict(Connections)
     for key, handle in sockets.find_sockets(addresses, with_transparent=True).items():
         found[server_of(key)].sockets[key] = handle
@@ -103,16 +115,38 @@ def _search(addresses: Collection[bytes], fresh: Collection[bytes]) -> dict[byte
         candidates = conntrack.connections(
             kernel, status=status, mask=status, hints=addresses, protocols=[socket.IPPROTO_TCP]
         )
-        entries = [
-            one for one in candidates if one.is_open and one.original.destination in addresses
-        ]
-        conntrack.stop_checking_windows(
-            kernel, (entry for entry in entries if entry.original.destination in fresh)
-        )
-    for entry in entries:
-        if entry.status & conntrack.TRANSLATED:
-            found[entry.original.destination].translated[key_of(entry.original)] = entry
+        entries = {key_of(one.original): one for one in candidates if one.is_open}
+        for key, entry in entries.items():
+            if server_of(key) in addresses and entry.status & conntrack.TRANSLATED:
+                found[server_of(key)].translated[key] = entry
+        for address in addresses:
+            ring = nft.Table(ip.VERSIONS[len(address)].family, RING_TABLE)
+            found[address].has_services = kernel.finds(ring.find_elements("services", [address]))
+        _prepare(kernel, {address: found[address] for address in fresh}, entries)
     return found
+
+
+def _prepare(
+    kernel: Netfilter,
+    found: Mapping[bytes, Connections],
+    entries: Mapping[bytes, conntrack.Connection],
+) -> None:
+    """Make conntrack recognize every packet of these connections, or the master would reset them.
+
+    It has no entry for a socket that has been idle since before it was switched on. And it takes a
+    segment outside of its window for invalid, which a socket would simply ignore.
+    """
+    keys = (key for connections in found.values() for key in connections.sockets)
+    conntrack.add_established(kernel, (_direction(key) for key in keys if key not in entries))
+    conntrack.stop_checking_windows(
+        kernel, (entry for key, entry in entries.items() if server_of(key) in found)
+    )
+
+
+def _direction(key: bytes) -> conntrack.Direction:
+    client_port, port = _PORTS.unpack(key[-_PORTS.size :])
+    ends = client_of(key), client_port, server_of(key), port
+    return conntrack.Direction(socket.IPPROTO_TCP, *ends)
 
 
 def _delete(entries: Collection[conntrack.Connection]) -> None:

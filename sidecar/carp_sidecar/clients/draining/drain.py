@@ -1,23 +1,32 @@
 """The side of a former master: it serves its connections of one address family until they end."""
 
-import asyncio
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Collection, Iterable
 from ipaddress import ip_address
+from typing import NamedTuple
 
 from carp_common.times import format_duration
 from carp_protocol.settings.caveats import drains
-from carp_sidecar.clients.draining import rules
 from carp_sidecar.clients.draining.census import Census, Connections
 from carp_sidecar.clients.draining.kernel import DrainKernel
+from carp_sidecar.clients.draining.prober import Probe, Prober
 from carp_sidecar.clients.draining.state import Served
-from carp_sidecar.clients.draining.timing import REPEAT_S, patience_s
+from carp_sidecar.clients.draining.timing import patience_s
 from carp_sidecar.clients.member import Member
 from carp_sidecar.clients.stream import Kind, Message
-from carp_sidecar.clients.table import client_of, server_of
-from carp_sidecar.clients.tasks import select
+from carp_sidecar.clients.table import MAX_CONNECTIONS, client_of, server_of
+from carp_sidecar.clients.tasks import select, take_turn
 
 _HANDSHAKE_S = 1.0
 """A census misses the connections that were half open at the move. By now they are complete."""
+
+
+class Shared(NamedTuple):
+    """The IO that all groups of a daemon share."""
+
+    kernel: DrainKernel
+    census: Census
+    prober: Prober
 
 
 class Drain:
@@ -29,8 +38,7 @@ class Drain:
         addresses: tuple[bytes, ...],
         own: bytes,
         send: Callable[[Message], None],
-        kernel: DrainKernel,
-        census: Census,
+        shared: Shared,
     ) -> None:
         self.addresses = addresses
         self.ends_at = member.now() + member.config.drain_for_s
@@ -43,12 +51,13 @@ class Drain:
         self._member = member
         self._own = own
         self._send = send
-        self._kernel = kernel
-        self._census = census
+        self._shared = shared
         self._served = Served(addresses, member.config.drain_for_s)
         self._listed = set(member.table.all_keys())
+        self._ended: set[bytes] = set()
+        """The connections whose end the master has seen since the last census began."""
         self._began_at = member.now()
-        self._answered_at = self._began_at
+        self._answered_at = -math.inf
         self._probed_at = self._began_at
         """When the last probe was sent that has returned."""
         self._is_empty = False
@@ -64,6 +73,11 @@ class Drain:
         self._answered_at = self._member.now()
         self._served = self._served._replace(master=master)
 
+    def note_ended(self, keys: Iterable[bytes]) -> None:
+        """Note that the master has seen a reset for these connections."""
+        if len(self._ended) < MAX_CONNECTIONS:
+            self._ended.update(keys)
+
     async def run(self) -> None:
         """Serve the connections, and then reset those that remain.
 
@@ -71,27 +85,26 @@ class Drain:
         """
         counting = self._member.lasting_tasks.create(self._count())
         try:
-            while not (self._is_empty or (reason := await self._why_give_up())):
-                self._kernel.set(self, self._served)
+            while not (self._is_empty or (reason := self._why_give_up())):
+                self._shared.kernel.set(self, self._served)
                 self.ask()
                 await self._probe()
             counting.cancel()
             self._send(Message(Kind.DRAINED, home=self._own))
-            if not self._is_empty and (found := await self._find()):
-                await self._close(found, reason)
+            if not self._is_empty:
+                await self._give_up(reason)
         finally:
             counting.cancel()
-            self._kernel.set(self, None)
+            self._shared.kernel.set(self, None)
 
-    async def _why_give_up(self) -> str:
+    def _why_give_up(self) -> str:
         member = self._member
         now = member.now()
         if reason := member.role().must_not_drain:
             return reason
         if not (drains(member.config) and member.addresses.issuperset(self.addresses)):
             return "the configuration of the group changed"
-        if member.host.has_detour and await self._kernel.has_services(self.addresses):
-            self._has_services = True
+        if self._has_services:  # The detour steers by the TTL too, so the two cannot share.
             return "a Service uses the address, so only the connections to Services continue"
         if now >= self.ends_at:
             return f"the limit of {format_duration(self._served.lasts_s)} was over"
@@ -102,50 +115,51 @@ class Drain:
                 "no master agreed to pass packets on; it needs the same setting, "
                 f"kubecarp 0.10.0 or later, and TCP port {member.host.port}"
             )
-        return self._kernel.problem or (
+        return self._shared.kernel.problem or (
             f"a switch or a firewall drops packets between this host and "
             f"{ip_address(self._served.master)} (docs/how-to/draining.md), or its log has an error"
         )
 
     async def _probe(self) -> None:
-        """Send one probe, and wait for it until the next request is due."""
+        """Send a probe with the addresses of the next connection, and wait for it."""
         sent_at = self._member.now()
-        address, client = self._next_ends()
-        if master := self._served.master:
-            await self._kernel.send_probe(rules.probe(address, client, self._own), master)
-        await asyncio.sleep(REPEAT_S)
-        if await self._kernel.has_probe_returned(address):
-            self._probed_at = sent_at
-
-    def _next_ends(self) -> tuple[bytes, bytes]:
-        """Return the virtual IP and the client for a probe. The connections take turns."""
-        self._turn += 1
+        master = self._served.master
+        probe = Probe(self.addresses[0], master, self._own, master)
         if self.keys:
+            self._turn += 1
             key = self.keys[self._turn % len(self.keys)]
-            if client_of(key) not in self.addresses:
-                return server_of(key), client_of(key)
-        return self.addresses[0], self._served.master
+            probe = Probe(server_of(key), client_of(key), self._own, master)
+        if await self._shared.prober.returns(probe):
+            self._probed_at = sent_at
+        await take_turn()
 
     async def _count(self) -> None:
+        """Count the connections again and again, and close those that have lost their client."""
         while not self._is_empty:
             is_complete = self._member.now() > self._began_at + _HANDSHAKE_S
-            if not (found := await self._find()):
+            ended = self._ended
+            self._ended = set()
+            if not (found := await self._find(is_first=self.keys is None)):
                 continue
             self.keys = [*found.sockets, *found.translated]
             self._is_empty = is_complete and not self.keys
-            if lost := await select(self.keys, self._has_client_on_master):
-                await self._close(_only(found, lost), "their client runs on the new master")
+            if ended:
+                reason = "the master reset them, as it does if their client runs on it"
+                await self._close(await _only(found, ended), reason)
 
-    def _has_client_on_master(self, key: bytes) -> bool:
-        """Return whether the master has both ends of a connection now, and so has reset it."""
-        return client_of(key) == self._served.master
+    async def _give_up(self, reason: str) -> None:
+        if found := await self._find(is_last=True):
+            await self._close(found, reason)
+        else:
+            self._count_as_reset(len(self.keys or self._listed), reason)
 
-    async def _find(self) -> Connections | None:
+    async def _find(self, *, is_first: bool = False, is_last: bool = False) -> Connections | None:
         """Return the connections, without the NAT entries that an earlier failover has left."""
-        found = await self._census.take(self.addresses, is_first=self.keys is None)
+        found = await self._shared.census.take(self.addresses, is_first=is_first, is_last=is_last)
         if found is None:
             return None
-        if self._has_services:  # The detour keeps those connections.
+        self._has_services = found.has_services
+        if found.has_services:  # The detour keeps those connections.
             return Connections(found.sockets)
         table = self._member.table
         listed = await select(
@@ -154,17 +168,23 @@ class Drain:
         return Connections(found.sockets, {key: found.translated[key] for key in listed})
 
     async def _close(self, found: Connections, reason: str) -> None:
+        self._count_as_reset(len(found.sockets) + len(found.translated), reason)
         outgoing = self._member.table.outgoing
-        if count := len(found.sockets) + len(found.translated):
-            self.reset += count
-            self.reason = reason
         accepted = await select(list(found.sockets.items()), lambda one: one[0] not in outgoing)
         await self._member.close_sockets(accepted)
-        await self._census.delete(list(found.translated.values()))
+        if found.translated:
+            await self._shared.census.delete(list(found.translated.values()))
+
+    def _count_as_reset(self, count: int, reason: str) -> None:
+        if count:
+            self.reset += count
+            self.reason = reason
 
 
-def _only(found: Connections, keys: list[bytes]) -> Connections:
+async def _only(found: Connections, keys: Collection[bytes]) -> Connections:
+    sockets = await select(list(keys), found.sockets.__contains__)
+    translated = await select(list(keys), found.translated.__contains__)
     return Connections(
-        {key: found.sockets[key] for key in keys if key in found.sockets},
-        {key: found.translated[key] for key in keys if key in found.translated},
+        {key: found.sockets[key] for key in sockets},
+        {key: found.translated[key] for key in translated},
     )

@@ -3,21 +3,20 @@
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from ipaddress import ip_address
 
 from carp_common.logs import log_event
 from carp_common.status.sidecar import DrainingState, DrainingStatus
 from carp_protocol.settings.caveats import drains
-from carp_sidecar.clients.draining.census import Census
-from carp_sidecar.clients.draining.drain import Drain
-from carp_sidecar.clients.draining.kernel import DrainKernel
+from carp_sidecar.clients.draining.drain import Drain, Shared
 from carp_sidecar.clients.draining.passing import Passing
 from carp_sidecar.clients.draining.rules import MAX_FORMER_MASTERS
 from carp_sidecar.clients.draining.state import Passed, Tracked
+from carp_sidecar.clients.draining.timing import patience_s
 from carp_sidecar.clients.member import Drainer, Member, Role
 from carp_sidecar.clients.stream import Kind, Message
-from carp_sidecar.clients.table import server_of
+from carp_sidecar.clients.table import Record, server_of
 from carp_sidecar.clients.tasks import select
 from carp_sidecar.clients.upstream import Upstream
 
@@ -25,6 +24,8 @@ _log = logging.getLogger("carp_sidecar.clients")
 
 _ADDRESS_SIZES = (4, 16)
 _CLOSE_LIMIT_S = 2.0
+_LINGER_S = 0.5
+"""A master that has stepped down gets packets until its kernel has lost the addresses."""
 
 
 class GroupDrainer(Drainer):
@@ -35,14 +36,13 @@ class GroupDrainer(Drainer):
         member: Member,
         upstream: Upstream,
         wake: Callable[[Collection[bytes]], object],
-        kernel: DrainKernel,
-        census: Census,
+        shared: Shared,
     ) -> None:
         self._member = member
         self._upstream = upstream
         self._wake = wake
-        self._kernel = kernel
-        self._census = census
+        self._shared = shared
+        self._kernel = shared.kernel
         self._drains: dict[int, Drain] = {}
         """Those of the latest move, by the length of their addresses."""
         self._running: dict[Drain, asyncio.Task[None]] = {}
@@ -55,6 +55,9 @@ class GroupDrainer(Drainer):
         for size in _ADDRESS_SIZES:
             addresses = self._addresses(size) if drains(self._member.config) else ()
             self._kernel.set((self, size), Tracked(addresses) if addresses else None)
+            for host, passing in list(self._passings.items()):
+                if len(host) == size and passing.passed.addresses != addresses:
+                    self._passings.pop(host).end_within(0)
 
     def keeps(self, address: bytes) -> bool:
         return any(address in drain.addresses for drain in self._running)
@@ -68,6 +71,9 @@ class GroupDrainer(Drainer):
 
     def step_down(self, role: Role, *, is_planned: bool) -> None:
         member = self._member
+        for passing in self._passings.values():
+            passing.end_within(_LINGER_S)
+        self._passings = {}
         if not drains(member.config):
             return
         reason = role.must_not_drain or role.must_not_begin_draining
@@ -77,20 +83,32 @@ class GroupDrainer(Drainer):
             return
         for own in role.own_addresses:
             if addresses := self._addresses(len(own)):
-                drain = Drain(member, addresses, own, self._send, self._kernel, self._census)
+                drain = Drain(member, addresses, own, self._send, self._shared)
                 self._drains[len(own)] = drain
                 self._running[drain] = member.lasting_tasks.create(self._run(drain))
         if others := {address for address in member.addresses if not self.keeps(address)}:
             member.tasks.start(self._count_undrained(member.table.all_keys(), others))
+
+    def observe(self, records: Sequence[Record]) -> None:
+        if not self._passings:
+            return
+        table = self._member.table
+        # Without this, a former master would keep the socket, and its server the client's locks.
+        if ended := [one for one in records if not one[1] and table.was_inherited(one[0])]:
+            for passing in self._passings.values():
+                passing.send(Message(Kind.RESET, ended))
 
     def receive(self, message: Message, reply: Callable[[Message], None]) -> None:
         match message.kind:
             case Kind.DRAIN:
                 self._pass_to(message.home, reply)
             case Kind.DRAINED if passing := self._passings.pop(message.home, None):
-                passing.end()
+                passing.end_within(0)
             case Kind.PASSING if drain := self._drains.get(len(message.home)):
                 drain.answered(message.home)
+            case Kind.RESET:
+                for running in self._running:
+                    running.note_ended(key for key, _ in message.records)
             case Kind.ASK | Kind.BEGIN | Kind.STANDBY:
                 # A new master is in reach, and its hold is running out.
                 for running in self._running:
@@ -104,12 +122,13 @@ class GroupDrainer(Drainer):
         connections = len(member.table) if None in counts else sum(len(one or ()) for one in counts)
         ends_at = max((drain.ends_at for drain in self._running), default=0.0)
         reasons = {drain.reason: None for drain in self._drains.values() if drain.reason}
+        reason = self._undrained_reason if self._undrained else "; ".join(reasons)
         return {
             "state": DrainingState.SERVING if is_master else state,
             "connections": connections,
             "remaining_s": max(0, math.ceil(ends_at - member.now())),
             "reset": self._undrained + sum(drain.reset for drain in self._drains.values()),
-            "reason": self._undrained_reason if self._undrained else "; ".join(reasons),
+            "reason": member.role().must_not_begin_draining if is_master else reason,
         }
 
     async def close(self) -> None:
@@ -151,19 +170,21 @@ class GroupDrainer(Drainer):
             successor.channel.send(message)
 
     def _pass_to(self, former_master: bytes, reply: Callable[[Message], None]) -> None:
+        self._passings = {host: one for host, one in self._passings.items() if not one.is_over}
+        if passing := self._passings.get(former_master) or self._begin_passing(former_master):
+            passing.renew(reply, patience_s(self._member.config))
+
+    def _begin_passing(self, former_master: bytes) -> Passing | None:
         member = self._member
         role = member.role()
         size = len(former_master)
         own = next((address for address in role.own_addresses if len(address) == size), None)
         addresses = self._addresses(size)
-        if not (own and addresses and role.is_master and drains(member.config)):
-            return
-        self._passings = {host: one for host, one in self._passings.items() if not one.is_over}
-        if former_master not in self._passings:
-            if sum(len(host) == size for host in self._passings) >= MAX_FORMER_MASTERS:
-                return
-            passing = Passing(member, Passed(addresses, former_master), self._kernel)
-            self._passings[former_master] = passing
-            member.lasting_tasks.start(passing.run(self._wake))
-        self._passings[former_master].renew()
-        reply(Message(Kind.PASSING, home=own))
+        has_room = sum(len(host) == size for host in self._passings) < MAX_FORMER_MASTERS
+        if not (own and addresses and has_room and role.is_master and drains(member.config)):
+            return None
+        answer = Message(Kind.PASSING, home=own)
+        passing = Passing(Passed(addresses, former_master), answer, self._kernel)
+        self._passings[former_master] = passing
+        member.lasting_tasks.start(passing.run(self._wake))
+        return passing

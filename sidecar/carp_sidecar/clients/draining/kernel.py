@@ -11,15 +11,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
-from carp_common.kernel import segments
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import acknowledgements
-from carp_common.kernel.table_names import RING_TABLE
 from carp_common.logs import log_event
 from carp_sidecar.clients.draining import routes, rules
 from carp_sidecar.clients.draining.state import Desired, Served, Tracked
 from carp_sidecar.clients.tasks import Tasks
 from carp_sidecar.kernel.requests import effective_errno, join_requests
+from carp_sidecar.runtime.timers import in_slices
 
 _log = logging.getLogger("carp_sidecar.clients")
 
@@ -47,11 +46,12 @@ class DrainKernel:
         self._tables = tables
         self._record = record
         self._loop = asyncio.get_running_loop()
-        # A transaction may wait for that of another program, and a probe must not wait with it.
         self._writer = ThreadPoolExecutor(1, "draining-rules")
-        self._prober = ThreadPoolExecutor(1, "draining-probes")
         self._desired: dict[object, Desired] = {}
-        self._routed: dict[bytes, routes.Requests] = {}
+        self._routed: frozenset[routes.Requests] = frozenset()
+        """The routes that the kernel may have."""
+        self._has_routes = True
+        """Whether it has accepted all of them."""
         self._has_rules_for_move: set[nft.Table] = set()
         self._changed = asyncio.Event()
         self._is_settled = asyncio.Event()
@@ -70,34 +70,10 @@ class DrainKernel:
         self._changed.set()
 
     async def settle(self, limit_s: float = _SETTLE_LIMIT_S) -> None:
-        """Wait until the kernel has the desired state, but at most ``limit_s``."""
+        """Wait until the kernel has the desired rules, but at most ``limit_s``."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
                 await self._is_settled.wait()
-
-    async def send_probe(self, probe: segments.Segment, master: bytes) -> None:
-        """Send a probe to the master. An error has the effect of a lost probe."""
-        with contextlib.suppress(OSError):
-            await self._loop.run_in_executor(
-                self._prober, lambda: segments.send(len(master), [probe], via=master)
-            )
-
-    async def has_probe_returned(self, address: bytes) -> bool:
-        """Return whether a probe from this virtual IP has just returned."""
-        return await self._finds_any([rules.find_probe(self._tables[len(address)], address)])
-
-    async def has_services(self, addresses: Sequence[bytes]) -> bool:
-        """Return whether the detour passes packets for one of these addresses between the nodes.
-
-        Both use the TTL to find their way, so they cannot share an address.
-        """
-        ring = nft.Table(self._tables[len(addresses[0])].family, RING_TABLE)
-        return await self._finds_any([ring.find_elements("services", [one]) for one in addresses])
-
-    async def _finds_any(self, queries: Sequence[bytes]) -> bool:
-        with contextlib.suppress(OSError):
-            return await self._loop.run_in_executor(self._prober, _finds_any, queries)
-        return False
 
     async def close(self) -> None:
         """Remove everything, unless another program blocks nftables for too long."""
@@ -106,21 +82,17 @@ class DrainKernel:
         await self.settle(_CLOSE_LIMIT_S)
         self._tasks.cancel()
         self._writer.shutdown(wait=False)
-        self._prober.shutdown(wait=False)
 
     async def _keep(self) -> None:
         while True:
             self._changed.clear()
             desired = list(self._desired.values())
-            try:
-                await self._reconcile_routes(desired)
-                await self._loop.run_in_executor(self._writer, self._write_tables, desired)
-            except OSError as error:
-                self._set_problem(_describe(error))
-            else:
-                self._set_problem("")
-                if not self._changed.is_set():
-                    self._is_settled.set()
+            has_routes = await self._reconcile_routes(desired)
+            has_tables = await self._write(self._write_tables, desired)
+            if has_routes and has_tables:
+                self.problem = ""
+            if has_tables and not self._changed.is_set():
+                self._is_settled.set()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._next_check_s(desired)):
                     await self._changed.wait()
@@ -130,29 +102,35 @@ class DrainKernel:
             return _CHECK_DURING_MOVE_S
         return _CHECK_S if desired or self.problem else None
 
-    def _set_problem(self, problem: str) -> None:
-        if problem and problem != self.problem:
-            log_event(_log, logging.WARNING, f"connections cannot drain: {problem}")
-        self.problem = problem
+    async def _write(self, function: Callable[..., None], *arguments: object) -> bool:
+        """Call a function in the thread, and return whether the kernel has accepted it."""
+        try:
+            await self._loop.run_in_executor(
+                self._writer, in_slices, self._loop, function, *arguments
+            )
+        except OSError as error:
+            if (problem := _describe(error)) != self.problem:
+                log_event(_log, logging.WARNING, f"connections cannot drain: {problem}")
+            self.problem = problem
+            return False
+        return True
 
-    async def _reconcile_routes(self, desired: Iterable[Desired]) -> None:
-        served = [one for one in desired if isinstance(one, Served)]
-        lasts_s = {address: one.lasts_s for one in served for address in one.addresses}
-        for address in self._routed.keys() - lasts_s.keys():
-            await self._request(self._routed[address].drop)
-            del self._routed[address]
-            self._record_routes()
-        for address in lasts_s.keys() - self._routed.keys():
-            self._routed[address] = routes.requests_for(address, lasts_s[address])
-            self._record_routes()
-            await self._request(self._routed[address].add)
+    async def _reconcile_routes(self, desired: Iterable[Desired]) -> bool:
+        wanted = routes.requests_for(one for one in desired if isinstance(one, Served))
+        obsolete = self._routed - wanted
+        missing = wanted - self._routed if self._has_routes else wanted
+        if obsolete or missing:
+            self._set_routed(self._routed | wanted)
+            await asyncio.sleep(0)  # The guardian gets its instructions in the next iteration.
+            batches = [one.drop for one in obsolete] + [one.add for one in missing]
+            self._has_routes = await self._write(_send_each, batches)
+            if self._has_routes:
+                self._set_routed(wanted)
+        return self._has_routes
 
-    def _record_routes(self) -> None:
-        self._record(tuple(removal for one in self._routed.values() for removal in one.drop))
-
-    async def _request(self, requests: Sequence[bytes]) -> None:
-        await asyncio.sleep(0)  # The guardian gets its instructions in the next iteration.
-        await self._loop.run_in_executor(self._writer, _send_together, requests)
+    def _set_routed(self, routed: frozenset[routes.Requests]) -> None:
+        self._routed = routed
+        self._record(tuple(removal for one in routed for removal in one.drop))
 
     def _write_tables(self, desired: Sequence[Desired]) -> None:
         with contextlib.closing(Netfilter()) as kernel:
@@ -180,25 +158,22 @@ def _is_move(desired: Iterable[Desired]) -> bool:
     return not all(isinstance(one, Tracked) for one in desired)
 
 
-def _finds_any(queries: Sequence[bytes]) -> bool:
-    with contextlib.closing(Netfilter()) as kernel:
-        return any(map(kernel.finds, queries))
+def _send_each(batches: Iterable[Sequence[bytes]]) -> None:
+    """Send each batch of routing requests in one datagram. Raises OSError after the last one.
 
-
-def _send_together(requests: Sequence[bytes]) -> None:
-    """Send routing requests in one datagram. Raises OSError.
-
-    Between two of them, the virtual IP is local, and this host would answer ARP for it.
+    Between two requests of a batch, the virtual IP is local, and this host would answer ARP for it.
     """
+    refusal = 0
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as sock:
         sock.settimeout(_NETLINK_TIMEOUT_S)
-        sock.send(join_requests(requests))
-        while True:
-            for position, code in acknowledgements(sock.recv(_READ_BYTES)):
-                if effective_errno(requests[position], code):
-                    raise OSError(code, os.strerror(code))
-                if position == len(requests) - 1:
-                    return
+        for requests in batches:
+            sock.send(join_requests(requests))
+            position = -1
+            while position < len(requests) - 1:
+                for position, code in acknowledgements(sock.recv(_READ_BYTES)):
+                    refusal = effective_errno(requests[position], code) or refusal
+    if refusal:
+        raise OSError(refusal, os.strerror(refusal))
 
 
 def _describe(error: OSError) -> str:

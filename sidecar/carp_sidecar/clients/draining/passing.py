@@ -6,49 +6,46 @@ from collections.abc import Callable, Collection
 
 from carp_sidecar.clients.draining.kernel import DrainKernel
 from carp_sidecar.clients.draining.state import Passed
-from carp_sidecar.clients.draining.timing import REPEAT_S, patience_s
-from carp_sidecar.clients.member import Member
+from carp_sidecar.clients.stream import Message
 
 
 class Passing:
-    """The counterpart of one ``Drain``."""
+    """The counterpart of one ``Drain``. ``answer`` is the reply to each of its requests."""
 
-    def __init__(self, member: Member, passed: Passed, kernel: DrainKernel) -> None:
+    def __init__(self, passed: Passed, answer: Message, kernel: DrainKernel) -> None:
+        self.passed = passed
         self.is_over = False
-        self._member = member
-        self._passed = passed
+        self.send: Callable[[Message], None] = lambda _: None
+        """Sends a message to the former master."""
+        self._answer = answer
         self._kernel = kernel
-        self._asked_at = member.now()
-        self._ended = asyncio.Event()
+        self._now = asyncio.get_running_loop().time
+        self._ends_at = 0.0
+        self._is_shortened = asyncio.Event()
 
-    def renew(self) -> None:
-        """Handle a repetition of the request."""
-        self._asked_at = self._member.now()
+    def renew(self, send: Callable[[Message], None], lasts_s: float) -> None:
+        """Handle a request, which has come over the channel of ``send``."""
+        self.send = send
+        self._ends_at = self._now() + lasts_s
+        send(self._answer)
 
-    def end(self) -> None:
-        """Stop passing at once."""
-        self.is_over = True
-        self._ended.set()
+    def end_within(self, seconds: float) -> None:
+        """Stop passing after this time at the latest, unless the request is repeated."""
+        self._ends_at = min(self._ends_at, self._now() + seconds)
+        self._is_shortened.set()
 
     async def run(self, wake: Callable[[Collection[bytes]], object]) -> None:
         """Pass packets, and then ``wake`` the clients, because some may have lost their server."""
-        self._kernel.set(self, self._passed)
+        self._kernel.set(self, self.passed)
         try:
-            while self._is_needed():
+            while self._now() < self._ends_at:
+                self._is_shortened.clear()
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(REPEAT_S / 2):
-                        await self._ended.wait()
+                    async with asyncio.timeout_at(self._ends_at):
+                        await self._is_shortened.wait()
         finally:
             self.is_over = True
             self._kernel.set(self, None)
         # A client replies only once. While the rules exist, that reply would not get a reset.
         await self._kernel.settle()
-        wake(self._passed.addresses)
-
-    def _is_needed(self) -> bool:
-        member = self._member
-        role = member.role()
-        # A master that has stepped down gets packets until its kernel has lost the addresses.
-        gets_packets = role.is_master or role.has_addresses
-        is_asked = member.now() < self._asked_at + patience_s(member.config)
-        return gets_packets and is_asked and not self.is_over
+        wake(self.passed.addresses)

@@ -6,64 +6,100 @@ connected while it was master, whose source is the virtual IP too.
 
 An IPv4 socket sends only from an address of its host. So the loopback interface gets the address,
 but without the local route that the kernel adds for it.
+
+We encode the rules by hand, because pyroute2 would need a second for those of 255 groups.
 """
 
 import math
 import socket
 import struct
-from ipaddress import IPv4Address, ip_address, ip_network
+from collections.abc import Iterable
+from functools import lru_cache
+from ipaddress import IPv4Address
 from typing import NamedTuple
 
 from carp_common.kernel import route_messages as rt
 from carp_common.kernel.ip_rules import LOOPBACK_INDEX
 from carp_common.kernel.netlink import ACK, CREATE, attribute, request
 from carp_common.kernel.priorities import DRAINING_MARK
-from carp_protocol.settings.routes import Rule
+from carp_protocol.settings.routes import RULE_PRIORITY
+from carp_sidecar.clients.draining.state import Served
 from carp_sidecar.kernel.requests import encode_address_del, encode_loopback_add
-from carp_sidecar.kernel.route_requests import encode_rule
 
 _TABLE = DRAINING_MARK
-_LIFETIME_MARGIN_S = 10
+_FAMILIES = {4: socket.AF_INET, 16: socket.AF_INET6}
+_LIFETIME_MARGIN_S = 60
 _LONGEST_LIFETIME_S = 2**31
 
-# linux/rtnetlink.h
-_ROUTE = struct.Struct("=BBxxxBBB4x")
-_RTA_TABLE = 15
+# linux/netlink.h, linux/rtnetlink.h, linux/fib_rules.h
+_EXCLUSIVE = 0x200
+_HEADER = struct.Struct("=BBBxxBBB4x")
+"""The header of a route or a rule: family, both prefix lengths, protocol, scope, and type."""
+_NUMBER = struct.Struct("=I")
+_NEWRULE = 32
+_DELRULE = 33
+_TO_TABLE = 1
+_PRIORITY = 6
+_FWMARK = 10
+_TABLE_NUMBER = 15
+_PROTOCOL = 21
 
 
 class Requests(NamedTuple):
-    """The netlink requests that set up one virtual IP, and those that undo them."""
+    """Netlink requests, and those that undo them."""
 
     add: tuple[bytes, ...]
     drop: tuple[bytes, ...]
 
 
-def requests_for(packed: bytes, lasts_s: float) -> Requests:
-    """Return the requests for an address that is served for at most ``lasts_s``."""
-    address = ip_address(packed)
-    single = ip_network(address)
-    route = _local_route(packed, _TABLE, rt.RTPROT_CARP)
-    pairs = [
-        (request(rt.RTM_NEWROUTE, ACK | CREATE, route), request(rt.RTM_DELROUTE, ACK, route)),
-        encode_rule(Rule(to=single, mark=DRAINING_MARK, table=_TABLE), address.version),
-        encode_rule(Rule(to=single, source=single, table=_TABLE), address.version),
-    ]
-    add = [addition for addition, _ in pairs]
-    drop = [removal for _, removal in reversed(pairs)]
-    if isinstance(address, IPv4Address):
+def requests_for(served: Iterable[Served]) -> frozenset[Requests]:
+    """Return the requests for each address, and for the rule that those of a family share."""
+    requests = set()
+    for one in served:
+        requests.add(_for_family(len(one.addresses[0])))
+        requests.update(_for_address(address, one.lasts_s) for address in one.addresses)
+    return frozenset(requests)
+
+
+@lru_cache(maxsize=2)
+def _for_family(size: int) -> Requests:
+    header = _HEADER.pack(_FAMILIES[size], 0, 0, 0, 0, _TO_TABLE)
+    return _rule(header + attribute(_FWMARK, _NUMBER.pack(DRAINING_MARK)))
+
+
+@lru_cache(maxsize=1024)
+def _for_address(address: bytes, lasts_s: float) -> Requests:
+    bits = 8 * len(address)
+    header = _HEADER.pack(_FAMILIES[len(address)], bits, bits, 0, 0, _TO_TABLE)
+    rule = _rule(header + attribute(rt.RTA_DST, address) + attribute(rt.RTA_SRC, address))
+    route = _local_route(address, _TABLE, rt.RTPROT_CARP)
+    add = [request(rt.RTM_NEWROUTE, ACK | CREATE, route), *rule.add]
+    drop = [*rule.drop, request(rt.RTM_DELROUTE, ACK, route)]
+    if len(address) == 4:
         lifetime_s = math.ceil(min(lasts_s + _LIFETIME_MARGIN_S, _LONGEST_LIFETIME_S))
-        kernel_route = _local_route(packed, rt.RT_TABLE_LOCAL, protocol=0)
-        add.append(encode_loopback_add(address, lifetime_s))
-        add.append(request(rt.RTM_DELROUTE, ACK, kernel_route))
-        drop.append(encode_address_del(LOOPBACK_INDEX, address))
+        route_of_kernel = _local_route(address, rt.RT_TABLE_LOCAL, protocol=0)
+        add.append(encode_loopback_add(IPv4Address(address), lifetime_s))
+        add.append(request(rt.RTM_DELROUTE, ACK, route_of_kernel))
+        drop.append(encode_address_del(LOOPBACK_INDEX, IPv4Address(address)))
     return Requests(tuple(add), tuple(drop))
 
 
+def _rule(selector: bytes) -> Requests:
+    body = (
+        selector
+        + attribute(_PRIORITY, _NUMBER.pack(RULE_PRIORITY))
+        + attribute(_PROTOCOL, bytes([rt.RTPROT_CARP]))
+        + attribute(_TABLE_NUMBER, _NUMBER.pack(_TABLE))
+    )
+    add = request(_NEWRULE, ACK | CREATE | _EXCLUSIVE, body)
+    return Requests((add,), (request(_DELRULE, ACK, body),))
+
+
 def _local_route(address: bytes, table: int, protocol: int) -> bytes:
-    family = socket.AF_INET if len(address) == 4 else socket.AF_INET6
+    family = _FAMILIES[len(address)]
     return (
-        _ROUTE.pack(family, 8 * len(address), protocol, rt.RT_SCOPE_HOST, rt.RTN_LOCAL)
+        _HEADER.pack(family, 8 * len(address), 0, protocol, rt.RT_SCOPE_HOST, rt.RTN_LOCAL)
         + attribute(rt.RTA_DST, address)
-        + attribute(rt.RTA_OIF, struct.pack("=I", LOOPBACK_INDEX))
-        + attribute(_RTA_TABLE, struct.pack("=I", table))
+        + attribute(rt.RTA_OIF, _NUMBER.pack(LOOPBACK_INDEX))
+        + attribute(_TABLE_NUMBER, _NUMBER.pack(table))
     )

@@ -37,7 +37,9 @@ MAX_FORMER_MASTERS = len(_TTLS)
 _LAST_WAY_TTL = 6
 _PROBE_PORTS = 9112, 9
 """The source and destination port of a probe. No real connection uses the discard port."""
-_PROBE_NOTED_S = 0.5
+PROBED = "probed"
+"""The set of the virtual IPs whose probe has just returned."""
+_PROBE_NOTED_S = 0.7
 _SEQUENCE_AT = 4
 _TAG_BYTES = 4
 _NEWER = 119
@@ -54,11 +56,6 @@ def probe(address: bytes, client: bytes, own: bytes) -> Segment:
     """Return a probe from the virtual IP ``address``, for the former master at ``own``."""
     source_port, destination_port = _PROBE_PORTS
     return Segment(address, source_port, client, destination_port, int.from_bytes(_tag(own)))
-
-
-def find_probe(table: nft.Table, address: bytes) -> bytes:
-    """Return a query that fails unless a probe from this virtual IP has just returned."""
-    return table.find_elements("probed", [address])
 
 
 def find(table: nft.Table, desired: Sequence[Desired]) -> bytes:
@@ -180,7 +177,7 @@ def _deliver_known(
     """
     addresses = [address for one in served for address in one.addresses]
     yield from _fill(table, "served", version.address, addresses)
-    yield table.set("probed", version.address, flags=nft.TIMEOUT | nft.DYNAMIC, size=1 << 16)
+    yield table.set(PROBED, version.address, flags=nft.TIMEOUT | nft.DYNAMIC, size=1 << 16)
     yield table.base_chain("known", nft.PRE_ROUTING, priorities.REPLY_MARKS)
     is_returned_probe = _IS_PROBE + version.has_ttl(_LAST_WAY_TTL, ip.LESS)
     # nft: ip daddr != @served accept
@@ -202,8 +199,8 @@ def _deliver_known(
     yield table.rule("known", ip.is_confirmed(), _IS_TCP, _MARK)
 
     yield table.base_chain("delivered", nft.LOCAL_IN, priorities.DRAINING_PROBES)
-    note = version.destination() + ip.add_to_set("probed", _PROBE_NOTED_S)
-    # nft: tcp sport 9112 tcp dport 9 ip ttl < 6 update @probed { ip daddr timeout 500ms } drop
+    note = version.destination() + ip.add_to_set(PROBED, _PROBE_NOTED_S)
+    # nft: tcp sport 9112 tcp dport 9 ip ttl < 6 update @probed { ip daddr timeout 700ms } drop
     yield table.rule("delivered", is_returned_probe, note, ip.DROP)
 
 

@@ -4,8 +4,10 @@ from collections.abc import Callable, Collection, Mapping
 
 from carp_common.kernel import nft_encoding as nft
 from carp_sidecar.clients.draining.census import Census
+from carp_sidecar.clients.draining.drain import Shared
 from carp_sidecar.clients.draining.group import GroupDrainer
 from carp_sidecar.clients.draining.kernel import DrainKernel
+from carp_sidecar.clients.draining.prober import Prober
 from carp_sidecar.clients.member import Drainer, Member
 from carp_sidecar.clients.upstream import Upstream
 
@@ -16,16 +18,16 @@ class Draining:
     def __init__(
         self, tables: Mapping[int, nft.Table], record: Callable[[tuple[bytes, ...]], None]
     ) -> None:
-        self._kernel = DrainKernel(tables, record)
-        self._census = Census()
+        self._shared = Shared(DrainKernel(tables, record), Census(), Prober(tables))
 
     def drainer(
         self, member: Member, upstream: Upstream, wake: Callable[[Collection[bytes]], object]
     ) -> Drainer:
         """Return the drainer for a group. ``wake`` tickles its clients at some addresses."""
-        return GroupDrainer(member, upstream, wake, self._kernel, self._census)
+        return GroupDrainer(member, upstream, wake, self._shared)
 
     async def close(self) -> None:
         """Remove everything from the kernel. Call this after the groups have been closed."""
-        self._census.close()
-        await self._kernel.close()
+        self._shared.census.close()
+        self._shared.prober.close()
+        await self._shared.kernel.close()

@@ -2,7 +2,7 @@
 
 from carp_protocol.settings.config import GroupConfig
 
-REPEAT_S = 0.25
+REPEAT_S = 0.4
 """How often a former master repeats its request and its probe."""
 
 

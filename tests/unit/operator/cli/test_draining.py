@@ -34,7 +34,6 @@ def test_drain_waits_for_the_move_and_for_the_last_connection(detour):
         (reporting("Serving"), "node-a is still master of ingress; `kubectl carp maintenance node-a on` ends that"),
         (reporting("Draining", connections=1), "node-a is finishing 1 connection of ingress"),
         (reporting("Draining", connections=30), "node-a is finishing up to 30 connections of ingress"),
-        (reporting("Idle", reset=2, reason="of a filter"), "move of ingress reset 2 connections, because of a filter"),
         (reporting("Off"), "does not count its connections"),
     ],
 )
@@ -42,6 +41,18 @@ def test_drain_fails_with_the_reason(node, words):
     code, _, err = run(FakeApi(node), "drain", "--wait", "--timeout=10s", "node-a")
     assert code == 1
     assert words in err
+
+
+@pytest.mark.parametrize(
+    "before, code, level", [("Serving", 1, "error"), ("Draining", 1, "error"), ("Idle", 0, "note")]
+)
+def test_drain_fails_only_for_the_resets_of_the_move_that_it_has_waited_for(before, code, level):
+    after = reporting("Idle", reset=2, reason="of a filter")
+    api, clock = FakeApi(after if before == "Idle" else reporting(before)), FakeClock()
+    clock.after(5, lambda: api.put(after))
+    result, _, err = run(api, "drain", "--wait", "node-a", clock=clock)
+    assert result == code
+    assert f"{level}: the last move of ingress reset 2 connections, because of a filter" in err
 
 
 def test_the_simulation_adds_them_to_the_connections_of_services():

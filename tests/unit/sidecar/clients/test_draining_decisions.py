@@ -8,12 +8,14 @@ from ipaddress import ip_address
 import pytest
 
 from carp_sidecar.clients.draining.census import Connections
+from carp_sidecar.clients.draining.drain import Shared
 from carp_sidecar.clients.draining.group import GroupDrainer
 from carp_sidecar.clients.draining.rules import MAX_FORMER_MASTERS
 from carp_sidecar.clients.draining.state import Passed, Served, Tracked
+from carp_sidecar.clients.draining.timing import REPEAT_S
 from carp_sidecar.clients.stream import Kind, Message
-from carp_sidecar.clients.table import client_of, server_of
-from unit.sidecar.clients.fake_members import CONFIG, LOCAL6, POD, V4, V6, connection, members, on_virtual_clock
+from carp_sidecar.clients.table import CLOSED, client_of, server_of
+from unit.sidecar.clients.fake_members import CONFIG, LOCAL6, POD, V4, V6, members, on_virtual_clock
 
 DRAINING = replace(CONFIG, drain_for_s=60)
 
@@ -27,7 +29,7 @@ class Kernel:
         self.desired = {}
         self.translated = set()
         self.probes = []
-        self.is_filtered = self.is_shared = False
+        self.is_filtered = self.is_shared = self.refuses = False
         self.commit_s = 0
         self._member = member
         self._network = network
@@ -41,26 +43,20 @@ class Kernel:
     async def settle(self):
         await asyncio.sleep(self.commit_s)
 
-    async def send_probe(self, probe, master):
+    async def returns(self, probe):
         self.probes.append(probe)
-
-    async def has_probe_returned(self, address):
+        await asyncio.sleep(REPEAT_S)
         passed = [one for member in self._network for one in member.kernel.of_kind(Passed)]
-        is_passed = any(
-            address in one.addresses and one.former_master in self._member.role.own_addresses for one in passed
-        )
-        return is_passed and not self.is_filtered
+        is_passed = any(probe.virtual_ip in one.addresses and one.former_master == probe.own for one in passed)
+        return is_passed and probe.master and not self.is_filtered
 
-    async def has_services(self, addresses):
-        return self.is_shared
-
-    async def take(self, addresses, *, is_first):
+    async def take(self, addresses, **_):
         await asyncio.sleep(0.4)
         sockets, translated = (
             {key: key for key in keys if server_of(key) in addresses}
             for keys in (self._member.sockets, self.translated)
         )
-        return Connections(sockets, translated)
+        return None if self.refuses else Connections(sockets, translated, self.is_shared)
 
     async def delete(self, entries):
         self.translated -= set(entries)
@@ -73,7 +69,7 @@ async def draining_members(count=2, config=DRAINING):
         member.role = member.role._replace(own_addresses=own)
         member.kernel = Kernel(member, network)
         member.group.configure(config)
-        member.group.enable_draining(partial(GroupDrainer, kernel=member.kernel, census=member.kernel))
+        member.group.enable_draining(partial(GroupDrainer, shared=Shared(*[member.kernel] * 3)))
         member.living = {V4, V6, POD}
     network[0].kernel.translated = {POD}
     return network
@@ -100,7 +96,7 @@ async def test_a_former_master_keeps_its_sockets_until_they_end():
     assert {one.master for one in a.kernel.of_kind(Served)} == set(b.role.own_addresses)
     a.sockets.clear()
     a.kernel.translated.clear()
-    await asyncio.sleep(1.2)
+    await asyncio.sleep(1.5)
     assert status(a, "state", "reset", "reason") == ("Idle", 0, "")
     assert a.kernel.of_kind(Served) == b.kernel.of_kind(Passed) == []
 
@@ -125,13 +121,12 @@ async def test_a_handshake_that_was_under_way_completes():
 
 
 @on_virtual_clock
-async def test_probes_have_the_addresses_of_the_remote_clients():
+async def test_probes_have_the_addresses_of_the_clients_in_turn():
     a, b = await draining_members()
     await hand_over(a, b, wait_s=1)
     a.kernel.probes.clear()
     await asyncio.sleep(2)
-    in_place_of_own_program = b.role.own_addresses[1]
-    assert {probe.destination for probe in a.kernel.probes} == {*map(client_of, (V4, V6, POD)), in_place_of_own_program}
+    assert {probe.client for probe in a.kernel.probes} == set(map(client_of, (V4, V6, POD, LOCAL6)))
 
 
 @pytest.mark.parametrize("reset_after_s", [2, 3, 30])
@@ -143,9 +138,9 @@ async def test_the_clients_are_woken_within_reset_after_of_a_fault(fault, reset_
     a.kernel.is_filtered = fault == "filter"
     a.is_cut_off = fault == "cut"
     b.tickles.clear()
-    await asyncio.sleep(reset_after_s / 2)
+    await asyncio.sleep(reset_after_s / 4)
     assert b.woken == set()
-    await asyncio.sleep(reset_after_s / 2)
+    await asyncio.sleep(3 * reset_after_s / 4)
     assert (b.woken, b.kernel.of_kind(Passed)) == ({V4, V6, POD}, [])
     await asyncio.sleep(reset_after_s)
     assert (a.sockets, a.kernel.translated, status(a, "state", "reset")) == (set(), set(), ("Idle", 4))
@@ -185,17 +180,27 @@ async def test_the_next_master_is_asked_as_soon_as_it_answers():
 
 
 @on_virtual_clock
-async def test_a_client_on_the_new_master_counts_as_reset():
+async def test_a_connection_that_the_master_has_reset_is_closed():
     a, b = await draining_members()
-    a.sockets.add(connection(b.address))
     await hand_over(a, b)
-    assert (a.sockets, status(a, "state", "reset")) == ({V4, V6, LOCAL6}, ("Draining", 1))
+    b.group.observe([(V4, CLOSED), (POD, CLOSED)])
+    await asyncio.sleep(1)
+    assert (a.sockets, a.kernel.translated, status(a, "state", "reset")) == ({V6, LOCAL6}, set(), ("Draining", 2))
+
+
+@on_virtual_clock
+async def test_connections_that_cannot_be_counted_at_the_end_count_as_reset():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    a.kernel.refuses = True
+    await asyncio.sleep(60)
+    assert status(a, "state", "reset", "reason") == ("Idle", 4, "the limit of 1m was over")
 
 
 @on_virtual_clock
 async def test_the_connections_of_services_are_left_to_the_detour():
     a, b = await draining_members()
-    a.has_detour = a.kernel.is_shared = True
+    a.kernel.is_shared = True
     await hand_over(a, b)
     assert (a.sockets, a.kernel.translated, status(a, "state", "reset")) == (set(), {POD}, ("Idle", 3))
 

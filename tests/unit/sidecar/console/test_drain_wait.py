@@ -69,7 +69,11 @@ def test_anything_but_finished_connections_fails(demote, end, words):
 
 @pytest.mark.parametrize(
     "group, why",
-    [(web("Off", reason="of a hook"), "of a hook"), (group_status("web", state="MASTER"), "it has no drain_for")],
+    [
+        (web("Off", reason="of a hook"), "of a hook"),
+        (web("Serving", reason="of a check"), "of a check"),
+        (group_status("web", state="MASTER"), "it has no drain_for"),
+    ],
 )
 def test_a_master_that_would_reset_its_connections_is_not_demoted(demote, group, why):
     code, out, err = demote(group)
