@@ -1,9 +1,8 @@
 """Keeps the detour's Python names of earlier versions working.
 
-Versions 0.2 and 0.3 described the other hosts with three records: ``Findings``, ``Verdicts`` and
-``Silences``. Today there is one, ``HostSnapshot``. The old records here forward unknown attributes
-to an equivalent snapshot, so today's functions accept them. The subclasses here return or pass an
-old record wherever the class of the same name did in those versions.
+The records ``Findings``, ``Verdicts`` and ``Silences`` forward unknown attributes to an equivalent
+``HostSnapshot``, so the detour's functions accept them. The subclasses here return or pass one of
+these records in place of a snapshot.
 
 The detour itself never imports this module. It is reached only through the table in
 ``carp_compat/old_imports.py``.

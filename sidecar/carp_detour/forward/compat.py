@@ -1,7 +1,7 @@
-"""Classes that 0.8.0 offered, and that no program uses.
+"""Classes that are part of the released interface, and that no program uses.
 
 They delete the conntrack entries of closed connections in the slots that have left this node.
-``closed_rules.py`` has replaced them, and says why these entries have to stay.
+``closed_rules.py`` says why the detour keeps these entries.
 """
 
 import time

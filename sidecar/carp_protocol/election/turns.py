@@ -65,7 +65,7 @@ def is_close(mine: Rank, advskew: int) -> bool:
 def may_collide(mine: Rank, peers: Iterable[Peer], master_id: int) -> bool:
     """Return whether the turn of another known backup is close to this member's turn.
 
-    It is kept for callers of 0.4 to 0.6. The election now bids whatever the answer is.
+    This function is part of the released interface. The election does not call it.
     """
     return any(is_close(mine, peer.advskew) for peer in peers if peer.sender_id != master_id)
 

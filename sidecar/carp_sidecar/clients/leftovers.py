@@ -29,4 +29,4 @@ class Leftovers:
         return {key: sockets[key] for key in keys}
 
     def close_ended(self, records: Sequence[Record]) -> None:
-        """Kept for callers of 0.5. ``find_dead`` now returns the sockets that this closed."""
+        """Do nothing. This method is part of the released interface; use ``find_dead``."""

@@ -144,7 +144,7 @@ def test_after_a_second_each_claimant_gets_one_roll_call(scene: Scene) -> None:
 
 
 def test_a_claimant_that_does_not_answer_is_unresponsive(scene: Scene) -> None:
-    """With a clock that was ahead, a dead master used to stay master until Kubernetes called its node not ready."""
+    """A dead master loses its claim while its node is still ready, even if its clock is ahead."""
     scene.called(scene.look(T + 1)).answers("b")
     assert scene.look(T + 1.5) == MasterStatus(node="b", again_in_s=ROLL_CALL_TIMEOUT_S - 0.5)
     assert scene.look(T + 1 + ROLL_CALL_TIMEOUT_S) == MasterStatus(node="b", unresponsive=("a",))
