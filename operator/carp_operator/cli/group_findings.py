@@ -10,13 +10,14 @@ from typing import NamedTuple
 
 from carp_operator.api.group import parse_time
 from carp_operator.api.names import API_ADDRESS_ANNOTATION
-from carp_operator.api.node import CarpNode, Node
+from carp_operator.api.node import CarpNode
 from carp_operator.api.reasons import (
     ConditionType,
     MemberReason,
     Note,
     Reason,
 )
+from carp_operator.groups.doubts import MEMBER_MESSAGES, MEMBER_REASONS, Doubt, Effect
 from carp_operator.groups.masters import find_masters
 from carp_operator.groups.spec_warnings import api_address_warning
 
@@ -30,6 +31,7 @@ _STATUS_LAG_S = 10.0
 
 A report normally reaches the status within a second.
 """
+_NODE_NOT_READY = "Kubernetes says that the node is not ready"
 _RESTART_REASONS = (
     MemberReason.SIDECAR_NOT_RUNNING,
     MemberReason.NOT_REPORTING,
@@ -63,12 +65,17 @@ def evaluate_groups(
         name for name, node in (snapshot.nodes or {}).items() if node.cordoned or node.maintenance
     }
     restarting = {name: snapshot.carp_nodes[name] for name in replaced & snapshot.carp_nodes.keys()}
+    doubts = {
+        name: found[0]
+        for name in {*(snapshot.nodes or ()), *snapshot.carp_nodes}
+        if (found := snapshot.doubts(name, Effect.MEMBER_NOT_READY, now))
+    }
     groups = []
     findings: dict[str, tuple[Finding, ...]] = {}
     for stored in snapshot.groups:
         if selected and stored.name not in selected:
             continue
-        group = _exclude_dead_members(stored, snapshot.nodes or {}, silent, resets=resets)
+        group = _exclude_dead_members(stored, doubts, silent, resets=resets)
         # If the operator has died with the master, the status stays outdated for a while.
         lag_s = 0.0 if group.master in silent else _STATUS_LAG_S
         master = _newer_master(group, snapshot, now, lag_s)
@@ -117,29 +124,30 @@ def _is_restarting(member: MemberSnapshot, group: str, carp_node: CarpNode) -> b
 
 
 def _exclude_dead_members(
-    group: GroupSnapshot, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
+    group: GroupSnapshot, doubts: Mapping[str, Doubt], silent: Mapping[str, str], *, resets: bool
 ) -> GroupSnapshot:
-    """Set a member to not ready if its node is not ready or does not answer pings.
+    """Set a member to not ready if it is in ``doubts`` or does not answer pings.
 
     The status of the group can take up to 60 s to show that. ``silent`` maps each host that does
     not answer to ``Silent`` or ``Dead``. ``resets`` says whether the detour resets the connections
     to pods on a dead host.
     """
     members = tuple(
-        _correct_member(member, nodes, silent, resets=resets) for member in group.members
+        _correct_member(member, doubts, silent, resets=resets) for member in group.members
     )
     lost = sum(member.ready for member in group.members) - sum(member.ready for member in members)
     group = replace(group, members=members, ready_count=max(0, group.ready_count - lost))
-    if group.successor in silent or (group.successor in nodes and not nodes[group.successor].ready):
+    if group.successor in silent or group.successor in doubts:
         return replace(group, successor=group.best({group.master, group.successor}))
     return group
 
 
 def _correct_member(
-    member: MemberSnapshot, nodes: Mapping[str, Node], silent: Mapping[str, str], *, resets: bool
+    member: MemberSnapshot, doubts: Mapping[str, Doubt], silent: Mapping[str, str], *, resets: bool
 ) -> MemberSnapshot:
-    if member.ready and member.node in nodes and not nodes[member.node].ready:
-        member = replace(member, ready=False, message="Kubernetes says that the node is not ready")
+    if member.ready and (doubt := doubts.get(member.node)):
+        message = _NODE_NOT_READY if doubt is Doubt.NODE_NOT_READY else MEMBER_MESSAGES[doubt]
+        member = replace(member, ready=False, reason=MEMBER_REASONS[doubt], message=message)
     if member.node not in silent:
         return member
     if member.ready:
@@ -184,10 +192,11 @@ def _group_findings(
     # all its conditions look good.
     has_only_dead_members = group.members and not group.ready_count
     if group.master and has_only_dead_members and not findings:
-        message = (
-            "Kubernetes calls none of its nodes ready, "
-            f"so its addresses are probably offline; {group.master} had them last"
+        has_dead_nodes = all(one.reason == MemberReason.NODE_NOT_READY for one in group.members)
+        cause = (
+            "Kubernetes calls none of its nodes ready" if has_dead_nodes else "no member is ready"
         )
+        message = f"{cause}, so its addresses are probably offline; {group.master} had them last"
         findings.append(Finding(Level.DOWN, Reason.NO_READY_NODE, message))
     yield from sorted(findings, key=lambda finding: -finding.level)
 

@@ -12,7 +12,7 @@ from carp_operator.api.reasons import (
     Note,
 )
 from carp_operator.groups.avoided_hosts import find_avoided
-from carp_operator.groups.doubts import Doubt, Effect, find_doubts, with_effect
+from carp_operator.groups.doubts import Doubt, Effect
 from carp_operator.groups.node_warnings import NodeWarning, warnings_of
 from carp_protocol.errors import group_of_problem
 
@@ -38,7 +38,7 @@ def evaluate_nodes(
     If names are ``selected``, only the members of ``groups`` are evaluated.
     """
     silent = snapshot.silent_hosts()
-    live = _live_nodes(snapshot).difference(silent)
+    live = snapshot.live_nodes().difference(silent)
     nodes = _member_nodes(groups, snapshot) if selected else snapshot.nodes or {}
     replaced = snapshot.nodes_being_updated(now)
     starting = {name for name in replaced if not snapshot.node_pods[name].has_started(now)}
@@ -46,9 +46,7 @@ def evaluate_nodes(
     for name, node in sorted(nodes.items()):
         carp_node = snapshot.carp_nodes.get(name)
         pod = snapshot.node_pods.get(name)
-        has_unready_agent = bool(pod and pod.has_unready_agent(now))
-        doubts = find_doubts(node, carp_node, has_unready_agent=has_unready_agent, now=now)
-        doubts = with_effect(doubts, Effect.FINDING)
+        doubts = snapshot.doubts(name, Effect.FINDING, now)
         findings[name] = [
             *_report_findings(carp_node, doubts, selected, is_replaced=name in starting),
             *_out_of_service_findings(node),
@@ -193,7 +191,7 @@ def warning_findings(
     Most are only notes, because the addresses are served. With ``groups``, the warnings about other
     groups are left out. Those that were logged once count for ``recent_s``.
     """
-    ready = _live_nodes(snapshot)
+    ready = snapshot.live_nodes()
     by_name = {group.name: group for group in snapshot.groups}
 
     @functools.cache
@@ -225,19 +223,6 @@ def warning_findings(
                 yield name, Finding(Level.NOTE, Note.LOGGED, message)
 
 
-def _live_nodes(snapshot: Snapshot) -> set[str]:
-    """Return the nodes whose warnings count."""
-    if snapshot.nodes is None:
-        return set(snapshot.carp_nodes)
-    return {
-        name
-        for name, node in snapshot.nodes.items()
-        if not with_effect(
-            find_doubts(node, snapshot.carp_nodes.get(name)), Effect.NO_OTHER_FINDINGS
-        )
-    }
-
-
 def _subjects(snapshot: Snapshot, group: GroupSnapshot) -> list[str]:
     """Return each address of the group, with the Services that use it."""
     services = snapshot.services_of(group)
@@ -249,7 +234,7 @@ def _subjects(snapshot: Snapshot, group: GroupSnapshot) -> list[str]:
 
 def _detour_off_findings(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
     """Say where the detour cannot work. That matters only in a cluster with Services."""
-    ready = _live_nodes(snapshot)
+    ready = snapshot.live_nodes()
     nodes_by_off_reason: dict[str, list[str]] = {}
     for name in sorted(ready & snapshot.carp_nodes.keys()) if snapshot.services else ():
         detour = snapshot.carp_nodes[name].detour

@@ -47,6 +47,7 @@ from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType
 from carp_operator.api.refused_writes import WriteTarget, read_annotation
 from carp_operator.api.service import Service
+from carp_operator.groups.doubts import Doubt, Effect, find_doubts, unaffected_nodes, with_effect
 from carp_operator.groups.shares import SpreadStatus, as_optional, evaluate_spread, spread_addresses
 from carp_operator.groups.successor import successor
 from carp_protocol.fitness import Fitness
@@ -264,6 +265,26 @@ class Snapshot:
         """Whether the operator has not renewed its Lease in time."""
         return self.operator is not None and now - self.operator.renewed >= LEASE_STALE_S
 
+    def doubts(self, name: str, effect: Effect, now: float) -> list[Doubt]:
+        """Return the doubts about the report of a node that have this effect.
+
+        An object that the snapshot lacks raises no doubt, because the user may not see it.
+        """
+        pod = self.node_pods.get(name)
+        doubts = find_doubts(
+            (self.nodes or {}).get(name) or Node(name=name),
+            self.carp_nodes.get(name) or CarpNode(name=name, sidecar_running=True),
+            has_unready_agent=bool(pod and pod.has_unready_agent(now)),
+            now=now,
+        )
+        return with_effect(doubts, effect)
+
+    def live_nodes(self) -> set[str]:
+        """Return the nodes whose warnings count. Without the Nodes, these are all CarpNodes."""
+        if self.nodes is None:
+            return set(self.carp_nodes)
+        return unaffected_nodes(self.nodes, self.carp_nodes, Effect.NO_OTHER_FINDINGS)
+
     def nodes_being_updated(self, now: float) -> set[str]:
         """Return the ready nodes whose pod of kubecarp is being replaced, as in an upgrade."""
         ready = {name for name, node in (self.nodes or {}).items() if node.ready}
@@ -285,8 +306,7 @@ class Snapshot:
                 member.node for group in self.groups for member in group.members if member.ready
             }
         else:
-            ready = {name for name, node in self.nodes.items() if node.ready}
-        # The report of a node that is not ready may be stale.
+            ready = self.live_nodes()
         reports = {
             name: carp_node.detour.host_states
             for name, carp_node in self.carp_nodes.items()

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import EventReason
 
+from .doubts import Effect, find_doubts, with_effect
 from .events import Event
 
 
@@ -27,14 +28,15 @@ class Avoidance(NamedTuple):
 def find_avoided(
     nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode]
 ) -> dict[str, Avoidance]:
-    """Return the avoided hosts by name.
-
-    The report of a node that is not ready may be stale, so it is ignored.
-    """
+    """Return the avoided hosts by name. Reports that may be stale are ignored."""
     avoided: dict[str, Avoidance] = {}
     for name, carp_node in carp_nodes.items():
+        if not carp_node.detour.avoided:
+            continue
+        if with_effect(find_doubts(nodes.get(name), carp_node), Effect.NO_OTHER_FINDINGS):
+            continue
         for host, since in carp_node.detour.avoided.items():
-            if host in nodes and name in nodes and nodes[name].ready:
+            if host in nodes:
                 avoidance = Avoidance(since, name, has_rules=not carp_node.detour.reason)
                 avoided[host] = min(avoidance, avoided.get(host, avoidance))
     return avoided

@@ -54,7 +54,7 @@ class Effect(Enum):
     FINDING = auto()
     """``kubectl carp status`` names the node."""
     NO_OTHER_FINDINGS = auto()
-    """``kubectl carp status`` hides the warnings of the node's programs."""
+    """The warnings of the node's programs, and the results of its pings, are ignored."""
 
 
 _IS_DOWN = {Effect.NO_NEW_GROUPS, Effect.REPORT_IGNORED, Effect.MEMBER_NOT_READY, Effect.FINDING}
@@ -81,10 +81,21 @@ MEMBER_REASONS = {
     Doubt.IGNORES_CHANGES: MemberReason.NOT_REPORTING,
 }
 """How ``status.members`` shows the doubts with the effect ``MEMBER_NOT_READY``."""
-_UNHEARD_REASONS = {
-    reason
-    for doubt, reason in MEMBER_REASONS.items()
-    if Effect.SERVICES_OUTDATED in _EFFECTS[doubt]
+MEMBER_MESSAGES = {
+    Doubt.NODE_NOT_READY: "the node is not ready",
+    Doubt.SIDECAR_NOT_RUNNING: "the sidecar does not run; look at its pod",
+    Doubt.NO_REPORT_SINCE_READY: (
+        "its agent has not reported since the node came back; check that kube-proxy and the "
+        "kubecarp pod run there"
+    ),
+    Doubt.MISSED_ROLL_CALL: (
+        "it was master until {master} took over, and has stopped responding; check that the host "
+        "runs and reaches the API server, then read its agent's log"
+    ),
+    Doubt.IGNORES_CHANGES: (
+        "its agent does not react to changes; read its log, and check that the node reaches the "
+        "API server"
+    ),
 }
 
 
@@ -131,12 +142,36 @@ def with_effect(doubts: Iterable[Doubt], effect: Effect) -> list[Doubt]:
     return [doubt for doubt in doubts if effect in _EFFECTS[doubt]]
 
 
+def unaffected_nodes(
+    nodes: Mapping[str, Node], carp_nodes: Mapping[str, CarpNode], effect: Effect
+) -> set[str]:
+    """Return the nodes whose two objects show no doubt with this effect."""
+    return {
+        name
+        for name, node in nodes.items()
+        if not with_effect(find_doubts(node, carp_nodes.get(name)), effect)
+    }
+
+
+def stored_doubts(reason: str, message: str) -> list[Doubt]:
+    """Return the doubt that an item of ``status.members`` shows, or an empty list.
+
+    Two doubts share a reason code, and their messages tell them apart.
+    """
+    doubts = [doubt for doubt, code in MEMBER_REASONS.items() if code == reason]
+    return [doubt for doubt in doubts if MEMBER_MESSAGES[doubt] == message] or doubts[:1]
+
+
 def unheard_members(status: Mapping[str, Any]) -> dict[str, str]:
     """Return the members whose stored reason has ``SERVICES_OUTDATED``, each with the message."""
     return {
         member["node"]: member.get("message", "")
         for member in status.get("members") or ()
-        if member.get("reason") in _UNHEARD_REASONS
+        if not member.get("ready")
+        if with_effect(
+            stored_doubts(member.get("reason", ""), member.get("message", "")),
+            Effect.SERVICES_OUTDATED,
+        )
     }
 
 
@@ -145,5 +180,11 @@ def doubt_about(node: str, unheard: Mapping[str, str], carp_nodes: Mapping[str, 
 
     ``unheard`` is the result of ``unheard_members``, which lacks only ``OUTDATED_VIEW``.
     """
-    cause = unheard.get(node) or (carp_nodes[node].outdated_view if node in carp_nodes else "")
+    cause = unheard.get(node)
+    if (
+        not cause
+        and node in carp_nodes
+        and Effect.SERVICES_OUTDATED in _EFFECTS[Doubt.OUTDATED_VIEW]
+    ):
+        cause = carp_nodes[node].outdated_view
     return f"its report may be outdated, because {cause}" if cause else ""

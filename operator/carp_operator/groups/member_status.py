@@ -19,7 +19,7 @@ from carp_operator.api.refused_writes import WriteTarget
 from carp_protocol.settings.config import Fence
 
 from .decision import Decision
-from .doubts import MEMBER_REASONS, Doubt, Effect, find_doubts, with_effect
+from .doubts import MEMBER_MESSAGES, MEMBER_REASONS, Doubt, Effect, find_doubts, with_effect
 from .masters import MasterStatus
 from .stored import AlteredWrite
 from .unserved import fitness_of
@@ -29,22 +29,6 @@ WarningKey = tuple[Reason, str, str]
 """The reason code, the node and the subject of a warning. Equal keys mean the same warning."""
 
 _READY_STATES = {"Master", "Backup", "Handover"}
-_DOUBT_MESSAGES = {
-    Doubt.NODE_NOT_READY: "the node is not ready",
-    Doubt.SIDECAR_NOT_RUNNING: "the sidecar does not run; look at its pod",
-    Doubt.NO_REPORT_SINCE_READY: (
-        "its agent has not reported since the node came back; check that kube-proxy and the "
-        "kubecarp pod run there"
-    ),
-    Doubt.MISSED_ROLL_CALL: (
-        "it was master until {master} took over, and has stopped responding; check that the host "
-        "runs and reaches the API server, then read its agent's log"
-    ),
-    Doubt.IGNORES_CHANGES: (
-        "its agent does not react to changes; read its log, and check that the node reaches the "
-        "API server"
-    ),
-}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -161,7 +145,7 @@ def _why_not_ready(inputs: StatusInput, name: str) -> tuple[str, str] | None:
     may be the cause of all later ones.
     """
     if doubts := inputs.doubts(name, Effect.MEMBER_NOT_READY):
-        message = _DOUBT_MESSAGES[doubts[0]].format(master=inputs.masters.node)
+        message = MEMBER_MESSAGES[doubts[0]].format(master=inputs.masters.node)
         return MEMBER_REASONS[doubts[0]].value, message
     report = inputs.reports.get(name)
     if report is None:

@@ -7,7 +7,7 @@ from carp_common.debouncer import Debouncer
 from carp_common.status.group_report import GroupReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.service import Service
-from carp_operator.groups.doubts import unheard_members
+from carp_operator.groups.doubts import Effect, unaffected_nodes, unheard_members
 from carp_operator.groups.node_warnings import warnings_of
 from carp_operator.groups.world import World
 
@@ -44,8 +44,7 @@ class ServiceRisks:
     def _lasting_by_group(
         self, world: World, groups: Iterable[CarpGroup], now: float
     ) -> dict[str, str]:
-        # The report of a node that is not ready may be stale.
-        ready = {name for name, node in world.nodes.items() if node.ready}
+        ready = unaffected_nodes(world.nodes, world.carp_nodes, Effect.NO_OTHER_FINDINGS)
         keys = [
             (name, warning.group, warning.message)
             for name in sorted(ready & world.carp_nodes.keys())

@@ -141,18 +141,13 @@ def _weakest(*protections: Protection) -> Protection:
 
 
 def _current_detours(snapshot: Snapshot) -> dict[str, DetourReport]:
-    """Return the detours' reports by node, without those of nodes that are not ready.
-
-    The report of a node that is not ready may be stale. If the user may not list Nodes, we use all
-    reports.
-    """
-    detours = {
-        name: node.detour for name, node in sorted(snapshot.carp_nodes.items()) if node.reported
+    """Return the detours' reports by node, without those that may be stale."""
+    live = snapshot.live_nodes()
+    return {
+        name: node.detour
+        for name, node in sorted(snapshot.carp_nodes.items())
+        if node.reported and name in live
     }
-    if snapshot.nodes is None:
-        return detours
-    ready = {name for name, node in snapshot.nodes.items() if node.ready}
-    return {name: detour for name, detour in detours.items() if name in ready}
 
 
 def _evaluate_marks(
