@@ -97,6 +97,7 @@ def test_kubectl_get_carp_shows_groups_alone(control_plane: ControlPlane) -> Non
         "TRANSITIONS",
         "AGE",
         "SERVICES",
+        "MESSAGE",
     ]
     assert row.startswith("web ")
     wide = control_plane.kubectl("get", "carp", "web", "-o", "wide").splitlines()[0].split()

@@ -265,6 +265,12 @@ _COLUMNS: list[Schema] = [
         "jsonPath": ".status.summary.services",
         "description": "The Services that use the addresses",
     },
+    {
+        "name": "Message",
+        "type": "string",
+        "jsonPath": ".status.summary.message",
+        "description": "Why the group is not ready, or what needs attention",
+    },
 ]
 
 

@@ -24,6 +24,8 @@ from .outages import MAX_OUTAGES, OUTAGE
 MAX_LISTED_MEMBERS = 64
 """How many members the status lists. Further members are only counted, so that a large group stays
 a small object."""
+SUMMARY_BYTES = 320
+"""The limit for ``summary.message``, which has to fit into a row of ``kubectl get``."""
 
 MEMBER = Record(
     "The state of one member, as its node reports it.",
@@ -87,6 +89,10 @@ GROUP_STATUS = Record(
         members=Text("The numbers of ready members and of all members, such as 2/3.", longest=16),
         services=Text(
             "The first Service of the group, and the number of further ones.", longest=160
+        ),
+        message=Text(
+            "The most urgent problem in the conditions. Absent if there is none.",
+            longest=SUMMARY_BYTES,
         ),
     ),
     members=ListOf(

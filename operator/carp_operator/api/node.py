@@ -62,6 +62,8 @@ class Node:
     """When the node last became ready, in milliseconds since 1970. 0 if it is not ready."""
     certifies_all_addresses: bool = False
     """True on Talos and k0s, which put the addresses of nodes into the API server's certificate."""
+    pod_subnets: frozenset[str] = frozenset()
+    """The node's ``podCIDRs``."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,6 +133,7 @@ class CarpNode:
     links_down: frozenset[str] = frozenset()
     """The names of the interfaces that are down. They are kept apart from ``interfaces``, because a
     flapping link must not change any membership."""
+    agent_version: str = field(default="", compare=False)
     has_first_agent: bool = False
     """True if the agent is from the first release, which reads only the old field names."""
     reported: bool = False
@@ -239,6 +242,9 @@ def read_node(body: Mapping[str, Any]) -> Node:
             ready_since_ms=_ready_since_ms(status),
             certifies_all_addresses=system.get("osImage", "").startswith("Talos")
             or "+k0s" in system.get("kubeletVersion", ""),
+            pod_subnets=frozenset(
+                map(str, spec.get("podCIDRs") or filter(None, [spec.get("podCIDR")]))
+            ),
             detected=read_detected(annotations, [str(address) for address in addresses]),
         )
     except PARSE_ERRORS as error:
@@ -281,6 +287,7 @@ def read_carp_node(body: Mapping[str, Any], before: CarpNode | None = None) -> C
                 for entry in status.get("interfaces") or ()
                 if entry.get("state") == "Down"
             ),
+            agent_version=str((status.get("agent") or {}).get("version", "")),
             has_first_agent=status.get("agent") == _FIRST_AGENT,
             reported=bool(status),
             next_report_at=_next_report_at(metadata, status),

@@ -152,6 +152,12 @@ _COLUMNS: list[Schema] = [
         "description": "`Serving`, or what is wrong; `kubectl describe` has the details",
     },
     {"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},
+    {
+        "name": "Message",
+        "type": "string",
+        "jsonPath": '.status.conditions[?(@.type=="Ready")].message',
+        "description": "Whether new Services can get an address, and if not, why",
+    },
 ]
 
 

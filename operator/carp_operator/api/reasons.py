@@ -45,7 +45,8 @@ class Reason(StrEnum):
     VHID_CHANGED = "VhidChanged"
     """The group runs with another VHID. Remedy: Delete it and create it again."""
     ADDRESS_CONFLICT = "AddressConflict"
-    """Another group has the address. Remedy: Choose a free one."""
+    """Another CarpGroup has the address. For a host that has it, see ``AddressTaken``. Remedy:
+    Choose a free one."""
     NODE_ADDRESS = "NodeAddress"
     """The address belongs to a node. Remedy: Choose a free one."""
     NO_ELIGIBLE_NODE = "NoEligibleNode"
@@ -76,7 +77,8 @@ class Reason(StrEnum):
     PROGRAMMED = "Programmed"
     """Every member runs the newest version."""
     NOT_ACCEPTED = "NotAccepted"
-    """The newest version cannot run. Remedy: Read the reason of ``Accepted``."""
+    """The newest version cannot run. If nothing runs, ``Degraded`` has this reason too. Remedy:
+    Read the reason of ``Accepted``."""
     PENDING = "Pending"
     """Some nodes do not run the newest version yet. See
     docs/how-to/troubleshooting.md#not-programmed."""
@@ -115,7 +117,7 @@ class Reason(StrEnum):
     MEMBER_NOT_READY = "MemberNotReady"
     """A node could not take over now. Remedy: Read its message in ``status.members``."""
     ADDRESS_TAKEN = "AddressTaken"
-    """A host without CARP answers for an address. See
+    """A host without CARP answers for an address. Its Event is ``AddressConflict``. See
     docs/how-to/troubleshooting.md#two-hosts-answer."""
     USED_AS_NODE_ADDRESS = "UsedAsNodeAddress"
     """A node has got the address from DHCP, or a program took it for the node's. Remedy: Give the
@@ -175,7 +177,7 @@ class PoolReason(StrEnum):
     """The reasons in the conditions of a CarpPool."""
 
     SERVING = "Serving"
-    """Services can get its addresses."""
+    """The pool works. The message says if it is full."""
     PENDING = "Pending"
     """One of its groups does not run the newest version yet. See
     docs/how-to/troubleshooting.md#not-programmed."""
@@ -214,7 +216,8 @@ class ServiceReason(StrEnum):
     NOT_IN_POOL = "NotInPool"
     """The requested address is in no pool. Remedy: Ask for another one."""
     ADDRESS_TAKEN = "AddressTaken"
-    """The requested address is in use. Remedy: Ask for another one."""
+    """The Service does not get the address that it requests, because that is assigned or reserved.
+    Remedy: Ask for another one."""
     INVALID_REQUEST = "InvalidRequest"
     """The request is malformed, or does not fit the Service. Remedy: Correct the annotation."""
     NO_NETWORK = "NoNetwork"
@@ -230,8 +233,8 @@ class ServiceReason(StrEnum):
     """Another Service has the address too, and their ports, policies or selectors conflict. Remedy:
     Change those, or reassign one Service."""
     ADDRESS_IN_USE = "AddressInUse"
-    """A node or a router has the address too. Remedy: Change the address of that host, or reassign
-    the Service."""
+    """The Service has its address, but a node or a router has it too. Other hosts cause the Event
+    ``AtRisk``. Remedy: Change the address of that host, or reassign the Service."""
     HOST_PORT_CONFLICT = "HostPortConflict"
     """A pod uses a port of the Service as its hostPort. Remedy: Set ``hostPorts: Closed``, or
     change a port."""
@@ -302,7 +305,8 @@ class EventReason(StrEnum):
     SPLIT_BRAIN_HEALED = "SplitBrainHealed"
     """The second master is gone."""
     ADDRESS_CONFLICT = "AddressConflict"
-    """The group reports ``AddressTaken``."""
+    """A host without CARP answers for an address, and the group reports ``AddressTaken``. This is
+    not the group's reason ``AddressConflict``."""
     AUTHENTICATION_FAILED = "AuthenticationFailed"
     """A member reports the problem of the same name."""
     HEALTH_CHECK_FAILED = "HealthCheckFailed"

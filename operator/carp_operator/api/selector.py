@@ -44,6 +44,21 @@ class Selector:
             for key, operator, values in self.requirements
         )
 
+    def __str__(self) -> str:
+        """Format the selector as the option ``--selector`` of kubectl takes it."""
+        return ",".join(_format_requirement(*requirement) for requirement in self.requirements)
+
+
+def _format_requirement(key: str, operator: str, values: frozenset[str]) -> str:
+    if operator == "Exists":
+        return key
+    if operator == "DoesNotExist":
+        return f"!{key}"
+    listed = ",".join(sorted(values))
+    if operator == "In" and len(values) == 1:
+        return f"{key}={listed}"
+    return f"{key} {operator.lower()} ({listed})"
+
 
 _OPERATORS: dict[str, Callable[[str | None, frozenset[str]], bool]] = {
     "In": lambda label, values: label in values,

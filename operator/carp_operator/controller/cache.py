@@ -631,4 +631,4 @@ def _membership_fields(node: Node) -> tuple[object, ...]:
 
     Readiness is not among them, because the election reacts to a dead node without the operator.
     """
-    return node.uid, node.labels, node.cordoned, node.maintenance, node.addresses
+    return node.uid, node.labels, node.cordoned, node.maintenance, node.addresses, node.pod_subnets

@@ -10,6 +10,7 @@ from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
 from carp_protocol.settings.config import Exec, HostPorts, Mode
 
+from .member_messages import NO_BACKUP, join_names
 from .member_status import StatusInput
 from .rollout import has_rolled_out, reconciling, stalled
 from .spec_warnings import spec_warnings
@@ -242,8 +243,12 @@ def _ready_condition_without_master(inputs: StatusInput) -> Condition:
             "`carp-sidecar status` on a node says which"
         )
         return Condition(kind, None, Reason.NO_READY_NODE, message)
+    nodes_by_error: dict[str, list[str]] = {}
+    for name, (_, error) in inputs.unready.items():
+        nodes_by_error.setdefault(error, []).append(name)
     detail = "; ".join(
-        f"{name}: {error}" for name, (_, error) in list(inputs.unready.items())[:_MAX_NAMED_NODES]
+        f"{join_names(nodes)}: {error}"
+        for error, nodes in list(nodes_by_error.items())[:_MAX_NAMED_NODES]
     )
     return Condition(
         kind,
@@ -291,10 +296,10 @@ def degraded_condition(inputs: StatusInput, ready: list[str]) -> Condition:
     """Build the Degraded condition: whether something needs attention before the next failure."""
     kind = ConditionType.DEGRADED
     problems = _problems(inputs, ready)
+    if not (problems or inputs.running):
+        return Condition(kind, False, Reason.NOT_ACCEPTED, "nothing runs")
     if not problems:
-        healthy = (
-            f"{len(ready)} members could have the addresses" if inputs.running else "nothing runs"
-        )
+        healthy = f"{len(ready)} members could have the addresses"
         return Condition(kind, False, Reason.HEALTHY, healthy)
     return Condition(
         kind, True, problems[0].reason, "; ".join(problem.message for problem in problems)
@@ -303,7 +308,10 @@ def degraded_condition(inputs: StatusInput, ready: list[str]) -> Condition:
 
 def _problems(inputs: StatusInput, ready: list[str]) -> list[_Problem]:
     """Return the problems of the group, the most urgent first."""
-    problems = [_Problem(reason, message) for (reason, _, _), message in inputs.warnings.items()]
+    problems = [
+        _Problem(warning.reason, inputs.describe(warning, nodes))
+        for warning, nodes in inputs.nodes_by_warning.items()
+    ]
     problems.sort(key=lambda problem: _URGENCY.index(problem.reason))
     problems = [
         *_used_as_node_address(inputs),
@@ -314,12 +322,7 @@ def _problems(inputs: StatusInput, ready: list[str]) -> list[_Problem]:
     ]
     has_backup = any(name != inputs.masters.node for name in ready)
     if inputs.running and not has_backup:
-        problems.append(
-            _Problem(
-                Reason.NO_BACKUP,
-                "no other node could take over; status.members says why, or add a node",
-            )
-        )
+        problems.append(_Problem(Reason.NO_BACKUP, NO_BACKUP))
     return problems
 
 

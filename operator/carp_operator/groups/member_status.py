@@ -4,7 +4,7 @@
 """
 
 import functools
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any
@@ -21,6 +21,7 @@ from carp_protocol.settings.config import Fence
 from .decision import Decision
 from .doubts import MEMBER_MESSAGES, MEMBER_REASONS, Doubt, Effect, find_doubts, with_effect
 from .masters import MasterStatus
+from .member_messages import MemberWarning, describe_demotions, describe_warning
 from .stored import AlteredWrite
 from .unserved import fitness_of
 from .world import Member, Refusal
@@ -79,8 +80,22 @@ class StatusInput:
 
     @functools.cached_property
     def warnings(self) -> dict[WarningKey, str]:
-        """The result of ``member_warnings``, which both the status and the Events need."""
+        """The result of ``member_warnings``, from which the Events are made."""
         return member_warnings(self)
+
+    @functools.cached_property
+    def nodes_by_warning(self) -> dict[MemberWarning, list[str]]:
+        """The problems that live members report, each with those members."""
+        nodes: dict[MemberWarning, list[str]] = {}
+        for name, report in self.reports.items():
+            if name in self.members and (name not in self.unready or self.is_alive(name)):
+                for warning in _warnings_in(report, self.group):
+                    nodes.setdefault(warning, []).append(name)
+        return nodes
+
+    def describe(self, warning: MemberWarning, nodes: Iterable[str]) -> str:
+        """Return the message for a warning that all these nodes report."""
+        return describe_warning(warning, sorted(nodes), self.group, self.running["vhid"])
 
     @property
     def refusal(self) -> Refusal | None:
@@ -128,7 +143,7 @@ def member_status(inputs: StatusInput, name: str) -> dict[str, Any]:
 def _notes(inputs: StatusInput, report: GroupReport) -> list[str]:
     notes = []
     if report.demotion:
-        notes.append(f"demoted by {report.demotion} ({', '.join(report.demoted_by)})")
+        notes.append(f"demoted by {report.demotion} ({describe_demotions(report.demoted_by)})")
     if report.unfenced and inputs.group.config.fence is not Fence.LIFETIME:
         notes.append(
             "if it hangs as master, only the lifetime of its addresses silences it: "
@@ -158,9 +173,12 @@ def _why_not_ready(inputs: StatusInput, name: str) -> tuple[str, str] | None:
         where = f"interface {report.interface}" if report.interface else "the interface"
         return f"Interface{report.interface_state}", f"{where} is {report.interface_state.lower()}"
     if report.excluded:
-        return MemberReason.EXCLUDED.value, f"out of the election ({', '.join(report.demoted_by)})"
+        return (
+            MemberReason.EXCLUDED.value,
+            f"out of the election ({describe_demotions(report.demoted_by)})",
+        )
     if report.state not in _READY_STATES:
-        return MemberReason.STARTING.value, f"the sidecar is in state {report.state}"
+        return MemberReason.STARTING.value, "the sidecar has not joined the election yet"
     if inputs.members[name].advskew == 255:  # The advskew is 255 minus the priority.
         return MemberReason.PRIORITY_ZERO.value, "priority 0: it never becomes master"
     if report.forwarding_fault:
@@ -170,29 +188,22 @@ def _why_not_ready(inputs: StatusInput, name: str) -> tuple[str, str] | None:
 
 def member_warnings(given: StatusInput) -> dict[WarningKey, str]:
     """Return the messages for the problems that live members report."""
-    warnings: dict[WarningKey, str] = {}
-    for name, report in given.reports.items():
-        if name not in given.members or (name in given.unready and not given.is_alive(name)):
-            continue
-        if mac := report.conflicting_mac:
-            warnings[Reason.ADDRESS_TAKEN, name, mac] = (
-                f"{name} sees another host with an address of the group, the one with the MAC "
-                f"{mac}; remove the address there"
-            )
-        if report.authentication_failed:
-            warnings[Reason.AUTHENTICATION_FAILED, name, ""] = (
-                f"{name} receives adverts with a wrong signature; "
-                f"another group or router uses VHID {given.running['vhid']}, or its key differs"
-            )
-        if fault := report.forwarding_fault:
-            warnings[Reason.PODS_UNREACHABLE, name, ""] = f"{name} cannot reach the pods: {fault}"
-        for check, message in report.failing_checks.items():
-            if check == ENDPOINT_CHECK and given.group.made:
-                # Most nodes have no pod of a Service. If the master has none, the module
-                # ``unserved`` reports an outage.
-                continue
-            detail = f": {message}" if message else ""
-            warnings[Reason.HEALTH_CHECK_FAILED, name, check] = (
-                f"health check {check} fails on {name}{detail}"
-            )
-    return warnings
+    return {
+        (warning.reason, name, warning.subject): given.describe(warning, [name])
+        for warning, names in given.nodes_by_warning.items()
+        for name in names
+    }
+
+
+def _warnings_in(report: GroupReport, group: CarpGroup) -> Iterator[MemberWarning]:
+    if report.conflicting_mac:
+        yield MemberWarning(Reason.ADDRESS_TAKEN, report.conflicting_mac)
+    if report.authentication_failed:
+        yield MemberWarning(Reason.AUTHENTICATION_FAILED)
+    if report.forwarding_fault:
+        yield MemberWarning(Reason.PODS_UNREACHABLE, detail=report.forwarding_fault)
+    for check, message in report.failing_checks.items():
+        # Most nodes have no pod of a Service. If the master has none, the module ``unserved``
+        # reports an outage.
+        if check != ENDPOINT_CHECK or not group.made:
+            yield MemberWarning(Reason.HEALTH_CHECK_FAILED, check, message)

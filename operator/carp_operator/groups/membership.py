@@ -12,14 +12,16 @@ from ipaddress import IPv4Address, IPv6Address
 
 from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup, read_addresses
-from carp_operator.api.node import Interface
+from carp_operator.api.node import CarpNode, Interface, Node
 from carp_operator.api.reasons import Reason
 
 from .networks import find_interface, placement_of, placement_of_entry, why_node_address_is_needed
 from .world import Refusal, World
 
+_MAX_NAMED_SUBNETS = 4
 # Each of these reasons completes a message such as "3 nodes not selected by nodeSelector".
 _NOT_SELECTED = "not selected by nodeSelector"
+_OTHER_SUBNET = "without an interface in the subnet of"
 _NOT_REPORTING = "without an agent that reports (does the DaemonSet run there?)"
 _UNREADABLE = "where the group did not run when it became unreadable"
 
@@ -29,6 +31,8 @@ class _Ineligible:
     """The result for a node that cannot be a member."""
 
     reason: str
+    subnets: frozenset[str] = frozenset()
+    """The subnets that the node does have, if the address is in none of them."""
 
 
 @dataclass(slots=True)
@@ -39,6 +43,10 @@ class Membership:
     """The interface that each eligible node would use, or None while it is missing."""
     refused: dict[str, str] = field(default_factory=dict)
     """The reason for each node that is not eligible."""
+    subnets: dict[str, frozenset[str]] = field(default_factory=dict)
+    """The subnets of each node that is not eligible because the address is in none of them."""
+    selector: str = ""
+    """The group's ``nodeSelector``, for messages."""
 
     @property
     def waiting(self) -> list[str]:
@@ -51,11 +59,32 @@ class Membership:
             return None
         reasons = sorted(self.refused.values())
         counted = "; ".join(
-            f"{_count(reasons.count(reason))} {reason}" for reason in sorted(set(reasons))
+            f"{_count(reasons.count(reason))} {self._explain(reason)}"
+            for reason in sorted(set(reasons))
         )
+        if set(reasons) == {_NOT_SELECTED}:
+            counted = (
+                f"the nodeSelector {self.selector} matches no node; "
+                "correct it, or label a node (`kubectl get nodes --show-labels`)"
+            )
         without_interface = reasons and not {_NOT_SELECTED, _NOT_REPORTING}.issuperset(reasons)
         reason = Reason.INTERFACE_NOT_FOUND if without_interface else Reason.NO_ELIGIBLE_NODE
         return Refusal(reason, f"no node can be a member: {counted or 'the cluster has no nodes'}")
+
+    def _explain(self, reason: str) -> str:
+        """Complete a reason with the values that the user has to compare."""
+        if reason == _NOT_SELECTED:
+            return f"{reason} {self.selector}"
+        if not reason.startswith(_OTHER_SUBNET):
+            return reason
+        subnets = sorted(frozenset[str]().union(*self.subnets.values()))
+        if len(subnets) > _MAX_NAMED_SUBNETS:
+            subnets[_MAX_NAMED_SUBNETS:] = ["..."]
+        found = f", but only in {', '.join(subnets)}" if subnets else ""
+        return (
+            f"{reason}{found}; correct the address, "
+            "or set interface and network if it belongs to another network"
+        )
 
     def judge(self, group: CarpGroup, world: World, names: Iterable[str]) -> bool:
         """Evaluate these nodes again, and return whether the result can affect the group.
@@ -64,17 +93,22 @@ class Membership:
         another reason.
         """
         is_affected = False
+        self.selector = str(group.node_selector)
         for name in names:
             previous_reason = self.refused.pop(name, None)
+            previous_subnets = self.subnets.pop(name, None)
             was_eligible = name in self.nodes
             self.nodes.pop(name, None)
             if name in world.nodes:
                 result = _evaluate(group, world, name)
                 if isinstance(result, _Ineligible):
                     self.refused[name] = result.reason
+                    if result.subnets:
+                        self.subnets[name] = result.subnets
                 else:
                     self.nodes[name] = result
-            if was_eligible or name in self.nodes or self.refused.get(name) != previous_reason:
+            now = self.refused.get(name), self.subnets.get(name)
+            if was_eligible or name in self.nodes or now != (previous_reason, previous_subnets):
                 is_affected = True
         return is_affected
 
@@ -122,7 +156,7 @@ def _evaluate(group: CarpGroup, world: World, name: str) -> Interface | _Ineligi
         # The node stays a member, because its interface or its report may come back.
         return None
     if carp_node and carp_node.reported:
-        return _Ineligible(_describe_missing_interface(group))
+        return _missing_interface(group, world.nodes[name], carp_node)
     return _Ineligible(_NOT_REPORTING)
 
 
@@ -146,12 +180,16 @@ def _is_address(text: str, address: IPv4Address | IPv6Address) -> bool:
     return text == str(address) or address in read_addresses([text])
 
 
-def _describe_missing_interface(group: CarpGroup) -> str:
+def _missing_interface(group: CarpGroup, node: Node, carp_node: CarpNode) -> _Ineligible:
     if group.interface:
-        return f"without an interface {group.interface}"
+        return _Ineligible(f"without an interface {group.interface}")
     if group.interface_pattern:
-        return f"without an interface whose name matches {group.interface_pattern!r}"
-    return (
-        f"without an interface whose subnet holds {group.addresses[0]} (name one in "
-        "spec.interface to use it all the same)"
+        return _Ineligible(f"without an interface whose name matches {group.interface_pattern!r}")
+    # A point-to-point or host network has no room for a virtual IP.
+    subnets = frozenset(
+        str(address.network)
+        for interface in carp_node.interfaces
+        for address in interface.addresses
+        if address.network.num_addresses > 2
     )
+    return _Ineligible(f"{_OTHER_SUBNET} {group.addresses[0]}", subnets - node.pod_subnets)

@@ -8,8 +8,10 @@ their limits are in ``api/group_status.py``. ``member_status.py`` evaluates each
 from collections.abc import Sequence
 from typing import Any
 
-from carp_operator.api.group_status import GROUP_STATUS
+from carp_operator.api.conditions import Condition, storable_text
+from carp_operator.api.group_status import GROUP_STATUS, SUMMARY_BYTES
 from carp_operator.api.outages import Outage
+from carp_operator.api.reasons import ConditionType, Reason
 
 from .group_conditions import (
     accepted_condition,
@@ -75,11 +77,32 @@ def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) 
     if outages:
         status["unserved"] = [outage.entry() for outage in outages]
         conditions.append(unserved_condition(outages))
+    status["summary"]["message"] = storable_text(_most_urgent(conditions), SUMMARY_BYTES)
     rollout = rollout_condition(given, accepted, programmed)
     merged = with_rollout_condition(
         before.raw, conditions, rollout, generation=group.generation, time=time
     )
     return GROUP_STATUS.write(status) | {"conditions": merged}
+
+
+def _most_urgent(conditions: Sequence[Condition]) -> str:
+    """Return the message of the condition that a user should read first, or "" if all is well."""
+    by_type = {condition.type: condition for condition in conditions}
+    programmed = by_type[ConditionType.PROGRAMMED]
+    if programmed.reason is Reason.NOT_STORED:
+        return programmed.message
+    # The first two come before Ready, because they have its cause and the remedy.
+    for kind, is_good in (
+        (ConditionType.SPLIT_BRAIN, False),
+        (ConditionType.ACCEPTED, True),
+        (ConditionType.READY, True),
+        (ConditionType.UNSERVED, False),
+        (ConditionType.DEGRADED, False),
+        (ConditionType.PROGRAMMED, True),
+    ):
+        if kind in by_type and by_type[kind].status is not is_good:
+            return by_type[kind].message
+    return ""
 
 
 def _running_settings(inputs: StatusInput) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from carp_operator.api.group import CarpGroup, MasterRecord, format_time, parse_
 from carp_operator.api.names import LOAD_BALANCER_CLASS
 from carp_operator.api.reasons import EventReason, Reason, ServiceReason
 from carp_operator.api.service import Service
-from carp_operator.groups.events import Event
+from carp_operator.groups.events import Event, describe_cause
 from carp_operator.groups.node_ports import exposure_warning, has_closed_node_ports
 from carp_operator.groups.world import World
 
@@ -120,11 +120,23 @@ class ServiceEvents:
                 else:
                     is_known = before.get((service.key, address)) == master
                 if not is_known:
+                    previous = (before or {}).get((service.key, address))
                     note = f"node {master.node} serves {address}"
+                    if previous and previous.node != master.node:
+                        note += f", after {previous.node}{_cause_of_move(running[address], master)}"
                     events.append(
                         service_event(service, EventReason.ADDRESS_SERVED, note, master.since)
                     )
         return events
+
+
+def _cause_of_move(group: CarpGroup, master: MasterRecord) -> str:
+    """Return the end of a note that says why this node became master, or "" if it is unknown."""
+    for member in group.status.raw.get("members") or ():
+        # The reason of a member that is not ready says why it is not.
+        if member["node"] == master.node and member.get("ready") and member.get("reason"):
+            return f": {describe_cause(member['reason'])}"
+    return ""
 
 
 def first_pod_deadline(service: Service, unserved: Mapping[str, Any]) -> float | None:

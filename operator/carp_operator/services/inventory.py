@@ -43,6 +43,7 @@ def collect_pools(
         host_ports=_open_host_ports(world, generated.values()),
         control_plane=closed,
         withdrawn=withdrawn,
+        pod_subnets={subnet for node in world.nodes.values() for subnet in node.pod_subnets},
         for_api=requests_for_api(world.control_plane, world.services.values()),
     )
 

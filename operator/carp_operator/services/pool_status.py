@@ -24,7 +24,7 @@ from carp_operator.groups.rollout import (
 from .addresses import Address, Assignment, Pools
 from .feasibility import FeasibilityCheck
 from .groups import Layout
-from .pools import describe_ranges
+from .pools import address_at, describe_ranges
 
 
 def pool_statuses(
@@ -55,7 +55,7 @@ def pool_statuses(
     for pool in pools.pools:
         names = {name for name, group in layout.groups.items() if group.place.pool == pool.name}
         error = errors.get(pool.name) if names else _predict_error(pool, pools, trial)
-        ready = _ready_condition(pool, pools, error)
+        ready = _ready_condition(pool, pools, error, assigned[pool.name])
         groups = [stored[name] for name in names & stored.keys()]
         rollout = pool_rollout_condition(pool, ready, groups, names.intersection(unwritten), trial)
         statuses[pool.name] = _status(
@@ -123,7 +123,9 @@ def _status(
     return POOL_STATUS.write(status)
 
 
-def _ready_condition(pool: CarpPool, pools: Pools, error: str | None) -> Condition:
+def _ready_condition(
+    pool: CarpPool, pools: Pools, error: str | None, assigned: set[Address]
+) -> Condition:
     if error:
         return Condition(ConditionType.READY, False, PoolReason.GROUP_REFUSED, error)
     older = pools.pools[: pools.pools.index(pool)]
@@ -145,8 +147,24 @@ def _ready_condition(pool: CarpPool, pools: Pools, error: str | None) -> Conditi
             "below its first one; look for a missing digit, or exchange its ends"
         )
         return Condition(ConditionType.READY, True, PoolReason.REVERSED, message)
-    return Condition(
-        ConditionType.READY, True, PoolReason.SERVING, "Services can have its addresses"
+    message = _why_full(pool, pools, assigned) or "Services can have its addresses"
+    return Condition(ConditionType.READY, True, PoolReason.SERVING, message)
+
+
+def _why_full(pool: CarpPool, pools: Pools, assigned: set[Address]) -> str:
+    """Return a message if an address family of the pool has no free address, or else ""."""
+    taken = assigned | pools.reserved.keys()
+    full = []
+    for version in (4, 6):
+        ranges = pools.usable(pool, version)
+        addresses = (address_at([span], index) for span in ranges for index in range(span.size))
+        if ranges and all(address in taken for address in addresses):
+            full.append(f"IPv{version}")
+    if not full:
+        return ""
+    return (
+        f"it is full: no {' or '.join(full)} address is free for a new Service; "
+        "add addresses to it, or delete a Service"
     )
 
 

@@ -1,6 +1,6 @@
 """Describes which addresses of the CarpPools are available to LoadBalancer Services."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, summarize_address_range
 
@@ -44,6 +44,8 @@ class Pools:
     its Service and from the Service's CarpGroup."""
     for_api: Mapping[Address, str] = field(default_factory=dict)
     """The addresses of the control plane that only one Service may get, with its namespace/name."""
+    pod_subnets: Collection[str] = ()
+    """The ``podCIDRs`` of the nodes. Messages omit them, because clients are not there."""
 
     def __post_init__(self) -> None:
         self.pools = sorted(self.pools, key=lambda pool: (pool.created, pool.uid, pool.name))
@@ -79,9 +81,10 @@ class Pools:
         """Build the error message for addresses that are not in the subnet of any node."""
         if not self.has_reports:
             return "no node has reported its interfaces; does the DaemonSet of kubecarp run there?"
+        subnets = [one for one in self.networks if describe_ranges([one]) not in self.pod_subnets]
         return (
             f"no node has an interface in the subnet of {addresses}, but only in "
-            f"{describe_ranges(self.networks) or 'none'}; {remedy}, or name the interface in "
+            f"{describe_ranges(subnets) or 'none'}; {remedy}, or name the interface in "
             "spec.group.interface of the pool"
         )
 

@@ -224,14 +224,16 @@ REFUSED_LATER = [
         "no node is selected",
         "NoEligibleNode",
         _with(nodeSelector={"matchLabels": {"zone": "moon"}}),
-        "no node can be a member: 3 nodes not selected by nodeSelector",
+        "no node can be a member: the nodeSelector zone=moon matches no node; "
+        "correct it, or label a node (`kubectl get nodes --show-labels`)",
     ),
     RefusedLater(
         "no node has the network",
         "InterfaceNotFound",
         {"addresses": ["192.0.2.10"]},
-        "no node can be a member: 3 nodes without an interface whose subnet holds 192.0.2.10 "
-        "(name one in spec.interface to use it all the same)",
+        "no node can be a member: 3 nodes without an interface in the subnet of 192.0.2.10, "
+        "but only in 10.77.0.0/24, fd77::/64; correct the address, "
+        "or set interface and network if it belongs to another network",
     ),
     RefusedLater(
         "no node has the interface",

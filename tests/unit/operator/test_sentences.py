@@ -252,7 +252,8 @@ CASES = {
         A,
         "False",
         Reason.NO_ELIGIBLE_NODE,
-        "no node can be a member: 3 nodes not selected by nodeSelector" + KEEPS,
+        "no node can be a member: the nodeSelector zone=moon matches no node; "
+        "correct it, or label a node (`kubectl get nodes --show-labels`)" + KEEPS,
         spec(nodeSelector={"matchLabels": {"zone": "moon"}}),
     ),
     "nobody has the interface": ConditionCase(
@@ -346,8 +347,7 @@ CASES = {
         R,
         "False",
         Reason.NO_MASTER,
-        "no member has the addresses: a: the sidecar does not run; look at its pod; b: the sidecar does not run; look "
-        "at its pod; c: the sidecar does not run; look at its pod",
+        "no member has the addresses: a, b and c: the sidecar does not run; look at its pod",
         sidecar_ends(*NODES),
     ),
     "no member": ConditionCase(
@@ -368,9 +368,9 @@ CASES = {
         R, "False", Reason.SEVERAL_MASTERS, "b and a have the addresses at the same time", two_masters
     ),
     "healthy": ConditionCase(D, "False", Reason.HEALTHY, "3 members could have the addresses", nothing),
-    "nothing to be degraded": ConditionCase(D, "False", Reason.HEALTHY, "nothing runs", secret(kay="x")),
+    "nothing to be degraded": ConditionCase(D, "False", Reason.NOT_ACCEPTED, "nothing runs", secret(kay="x")),
     "a single node": ConditionCase(
-        D, "True", Reason.NO_BACKUP, "no other node could take over; status.members says why, or add a node", alone
+        D, "True", Reason.NO_BACKUP, "no other node could take over; repair a member, or add a node", alone
     ),
     "a dead node": ConditionCase(
         D, "True", Reason.MEMBER_NOT_READY, "c cannot take over: the node is not ready", node_dies("c")
@@ -380,15 +380,15 @@ CASES = {
         "True",
         Reason.MEMBER_NOT_READY,
         "b cannot take over: interface eth0 is down, and 1 more node; "
-        "no other node could take over; status.members says why, or add a node",
+        "no other node could take over; repair a member, or add a node",
         without_carrier,
     ),
     "a foreign host": ConditionCase(
         D,
         "True",
         Reason.ADDRESS_TAKEN,
-        "b sees another host with an address of the group, the one with the MAC 02:00:00:00:00:01; remove the address "
-        "there",
+        "another host, with the MAC 02:00:00:00:00:01, answers for 10.77.0.100; "
+        "choose a free address for this group, or remove the address from that host",
         seen("b", addressConflict={"mac": "02:00:00:00:00:01", "at": "2026-11-25T12:00:00Z"}),
     ),
     "a wrong signature": ConditionCase(
@@ -507,7 +507,7 @@ def test_the_most_urgent_warning_comes_first(cluster: Cluster) -> None:
     cluster.settle()
     status, reason, message = cluster.condition("web", "Degraded")
     assert (status, reason) == ("True", "AddressTaken")
-    assert [part.split()[0] for part in message.split("; ")] == ["c", "remove", "c", "another", "health"]
+    assert [part.split()[0] for part in message.split("; ")] == ["another", "choose", "c", "another", "health"]
 
 
 def test_warnings_of_dead_nodes_are_dropped(cluster: Cluster) -> None:
@@ -541,11 +541,16 @@ MEMBERS: dict[str, tuple[Callable[[Cluster], None], dict[str, Any]]] = {
     ),
     "a check excludes it": (
         seen("b", demotion={"total": 0, "excluded": True, "reasons": [{"name": "health/web"}]}),
-        {"ready": False, "reason": "Excluded", "message": "out of the election (health/web)"},
+        {"ready": False, "reason": "Excluded", "message": "out of the election (health check web)"},
     ),
     "it starts": (
         seen("b", state="Init"),
-        {"state": "Init", "ready": False, "reason": "Starting", "message": "the sidecar is in state Init"},
+        {
+            "state": "Init",
+            "ready": False,
+            "reason": "Starting",
+            "message": "the sidecar has not joined the election yet",
+        },
     ),
     "its priority is 0": (
         spec(priorities=[{"node": "a", "priority": 255}, {"node": "b", "priority": 0}]),
@@ -557,7 +562,7 @@ MEMBERS: dict[str, tuple[Callable[[Cluster], None], dict[str, Any]]] = {
             demotion={"total": 128, "excluded": False, "reasons": [{"name": "health/web", "amount": 128}]},
             warnings=["look here"],
         ),
-        {"ready": True, "demotion": 128, "message": "demoted by 128 (health/web); look here"},
+        {"ready": True, "demotion": 128, "message": "demoted by 128 (health check web); look here"},
     ),
 }
 
@@ -592,7 +597,11 @@ def test_the_columns_answer_at_a_glance(cluster: Cluster) -> None:
     spec("10.77.0.100", "fd77::100", "fd77::101", advertisementInterval="33.333333333ms")(cluster)
     node_dies("c")(cluster)
     status = cluster.status("web")
-    assert status["summary"] == {"addresses": "10.77.0.100 +2", "members": "2/3"}
+    assert status["summary"] == {
+        "addresses": "10.77.0.100 +2",
+        "members": "2/3",
+        "message": "c cannot take over: the node is not ready",
+    }
     assert (status["memberCount"], status["readyCount"], status["successor"]) == (3, 2, "b")
     assert status["advertisementInterval"] == cluster.entries("web")["a"]["advertisementInterval"]
 

@@ -82,6 +82,10 @@ spec:
       type: string
       jsonPath: .status.summary.services
       description: The Services that use the addresses
+    - name: Message
+      type: string
+      jsonPath: .status.summary.message
+      description: Why the group is not ready, or what needs attention
     schema:
       openAPIV3Schema:
         type: object
@@ -766,6 +770,10 @@ spec:
                     type: string
                     maxLength: 160
                     description: The first Service of the group, and the number of further ones.
+                  message:
+                    type: string
+                    maxLength: 320
+                    description: The most urgent problem in the conditions. Absent if there is none.
               members:
                 type: array
                 maxItems: 64

@@ -38,6 +38,10 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[?(@.type=="Ready")].message
+      description: Whether new Services can get an address, and if not, why
     schema:
       openAPIV3Schema:
         type: object

@@ -196,8 +196,8 @@ def test_events_report_the_warnings_of_members(cluster: Cluster) -> None:
         (
             "AddressConflict",
             (
-                "b sees another host with an address of the group, the one with the MAC 02:00:00:00:00:01; remove the "
-                "address there"
+                "another host, with the MAC 02:00:00:00:00:01, answers for 10.77.0.100; "
+                "choose a free address for this group, or remove the address from that host"
             ),
             True,
             "b",

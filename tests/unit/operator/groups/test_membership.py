@@ -44,7 +44,7 @@ def test_a_node_with_the_network_is_a_member() -> None:
             {},
             {},
             carp_node("a", interface("eth0", "192.0.2.1/24")),
-            "without an interface whose subnet holds 10.77.0.100 (name one in spec.interface to use it all the same)",
+            "without an interface in the subnet of 10.77.0.100",
         ),
     ],
 )
@@ -107,7 +107,7 @@ def test_without_a_member_reasons_are_counted() -> None:
     assert refusal is not None
     assert refusal.reason is Reason.NO_ELIGIBLE_NODE
     assert refusal.message == (
-        "no node can be a member: 2 nodes not selected by nodeSelector; "
+        "no node can be a member: 2 nodes not selected by nodeSelector zone=x; "
         "1 node without an agent that reports (does the DaemonSet run there?)"
     )
 

@@ -58,7 +58,7 @@ def test_a_service_says_once_which_node_serves_it(cluster: ServiceWorld) -> None
     cluster.agents[first].up = False
     cluster.settle()
     cluster.rest()
-    assert cluster.told[1:] == [("web", f"node {serving()} serves {address}")]
+    assert cluster.told[1:] == [("web", f"node {serving()} serves {address}, after {first}")]
     assert serving() != first
 
 

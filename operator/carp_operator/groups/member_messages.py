@@ -1,0 +1,85 @@
+"""Writes the messages about what members report. One message can cover several members."""
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from carp_operator.api.group import CarpGroup
+from carp_operator.api.reasons import Reason
+
+NO_BACKUP = "no other node could take over; repair a member, or add a node"
+_MAX_NAMED = 5
+_HEALTH_PREFIX = "health/"
+_DEMOTIONS = {
+    "carrier": "its interface has no carrier",
+    "configuration": "a cordon, maintenance or a label of its node",
+    "detour": "it waits for the rules of its detour",
+    "egress": "it waits for the rules for egress",
+    "fence": "its fence does not work",
+    "host": "clients would not reach it",
+    "kernel": "its kernel refuses an address",
+    "manual": "the command `carp-sidecar demote`",
+    "outdated": "its node is out of date",
+    "parked": "its addresses are parked",
+    "resigned": "the command `carp-sidecar resign`",
+    "sync-group": "another group of its sync group",
+}
+
+
+class MemberWarning(NamedTuple):
+    """A problem that a member reports, without the name of that member."""
+
+    reason: Reason
+    subject: str = ""
+    """The MAC address of the other host, or the name of the health check."""
+    detail: str = ""
+
+
+def describe_warning(
+    warning: MemberWarning, nodes: Sequence[str], group: CarpGroup, vhid: int
+) -> str:
+    """Return the message for a warning that all these nodes report."""
+    names = join_names(nodes)
+    match warning.reason:
+        case Reason.ADDRESS_TAKEN:
+            return _describe_conflict(group, warning.subject)
+        case Reason.AUTHENTICATION_FAILED:
+            return (
+                f"{names} {'receive' if nodes[1:] else 'receives'} adverts with a wrong signature; "
+                f"another group or router uses VHID {vhid}, or its key differs"
+            )
+        case Reason.PODS_UNREACHABLE:
+            return f"{names} cannot reach the pods: {warning.detail}"
+    detail = f": {warning.detail}" if warning.detail else ""
+    return f"health check {warning.subject} fails on {names}{detail}"
+
+
+def _describe_conflict(group: CarpGroup, mac: str) -> str:
+    # A report does not say for which address the other host has answered.
+    first, *others = group.addresses or ["an address"]
+    address = f"{first} or another address of this group" if others else first
+    fault = f"another host, with the MAC {mac}, answers for {address}"
+    if group.made is None:
+        return (
+            f"{fault}; choose a free address for this group, or remove the address from that host"
+        )
+    service = group.services[0] if len(group.services) == 1 else "SERVICE"
+    return (
+        f"{fault}; remove the address from that host, or remove it from CarpPool "
+        f"{group.made.pool} and run `kubectl carp reassign {service}`"
+    )
+
+
+def describe_demotions(names: Iterable[str]) -> str:
+    """Say in words what demotes a member. An unknown name is returned as it is."""
+    return ", ".join(
+        _DEMOTIONS.get(name) or name.replace(_HEALTH_PREFIX, "health check ", 1) for name in names
+    )
+
+
+def join_names(nodes: Sequence[str]) -> str:
+    """Format names as "a, b and c".
+
+    A long list ends without a count, because each change of a stored message costs a write.
+    """
+    names = [*nodes[:_MAX_NAMED], "more nodes"] if nodes[_MAX_NAMED:] else nodes
+    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
