@@ -38,6 +38,35 @@ _STATE_COLOURS = {
 }
 _WARNING = "\x1b[33m"
 _RESET = "\x1b[0m"
+_DEMOTIONS = {
+    "carrier": "no carrier",
+    "configuration": "its configuration",
+    "detour": "no rules of the detour yet",
+    "egress": "no rules for egress yet",
+    "fence": "no working fence",
+    "host": "unreachable for clients",
+    "kernel": "an address that the kernel refuses",
+    "manual": "the command demote",
+    "outdated": "an outdated node",
+    "parked": "parked addresses",
+    "resigned": "the command resign",
+    "sync-group": "another group of its sync group",
+}
+_REJECTIONS = {
+    "bad-digest": "wrong key",
+    "echo": "own advert",
+    "twin": "another host with this host's identity",
+    "vhid": "another VHID",
+    "vrrp": "VRRP",
+    "version": "unknown version",
+    "kind": "unknown kind",
+    "interval": "invalid interval",
+    "short": "too short",
+    "ttl": "wrong TTL",
+    "checksum": "wrong checksum",
+    "replay": "replayed",
+    "unverified": "sender not verified yet",
+}
 
 
 def paint_status(header: str, cell: str) -> str:
@@ -113,7 +142,7 @@ def _explanations(groups: Sequence[GroupStatus]) -> Iterator[str]:
     names: dict[Note, list[str]] = {}
     for group in groups:
         shown = _summaries(group)
-        for note in notes_of(group):
+        for note in _notes_in_words(group):
             if note.level is Level.FAULT or note.message not in shown:
                 names.setdefault(note, []).append(group["name"])
     for note in sorted(names, key=lambda note: note.level):
@@ -121,6 +150,23 @@ def _explanations(groups: Sequence[GroupStatus]) -> Iterator[str]:
         if others := names[note][_SHOWN_GROUPS:]:
             subject += f" and {len(others)} more"
         yield printable(f"{subject}: {note.message}")
+
+
+def _notes_in_words(group: GroupStatus) -> list[Note]:
+    """Return the notes, with words in place of the names of the demotions in their messages."""
+    names = [reason["name"] for reason in group["demotion"]["reasons"]]
+    codes = f"({', '.join(names)})"
+    words = f"({', '.join(map(_describe_demotion, names))})"
+    notes = notes_of(group)
+    return [note._replace(message=note.message.replace(codes, words)) for note in notes]
+
+
+def _describe_demotion(name: str) -> str:
+    return _DEMOTIONS.get(name) or name.replace("health/", "health check ", 1)
+
+
+def _describe_rejection(reason: str) -> str:
+    return _REJECTIONS.get(reason, reason)
 
 
 def vhid_list(users: Sequence[VhidInUse]) -> str:
@@ -245,7 +291,10 @@ def group_detail(status: SidecarStatus, group: GroupStatus) -> list[str]:
         *([("Detection", group["detection"])] if group.get("detection") else []),
         ("MAC", group["virtual_mac"] or "interface"),
         ("Fence", _fence_detail(group["fence"])),
-        ("Transitions", f"{group['transitions']}{_counts(group['transitions_by_reason'])}"),
+        (
+            "Transitions",
+            f"{group['transitions']}{_counts(group['transitions_by_reason'], describe_reason)}",
+        ),
         ("Split brains", group["split_brains"]),
         ("Conflicts", group["address_conflicts"]),
         ("Adverts", _adverts_detail(group["adverts"])),
@@ -273,7 +322,7 @@ def group_detail(status: SidecarStatus, group: GroupStatus) -> list[str]:
         [_peer_row(peer) for peer in group["peers"]],
     )
     lines += [f"Side effect: {printable(effect)}" for effect in group.get("side_effects", ())]
-    lines += [f"Warning: {printable(note.message)}" for note in notes_of(group)]
+    lines += [f"Warning: {printable(note.message)}" for note in _notes_in_words(group)]
     return lines
 
 
@@ -333,7 +382,8 @@ def _preemption(group: GroupStatus) -> str:
 
 def _demotion_detail(demotion: DemotionStatus) -> str:
     reasons = [
-        f"{reason['name']} {'excludes' if reason['amount'] is None else reason['amount']}"
+        f"{_describe_demotion(reason['name'])} "
+        f"{'excludes' if reason['amount'] is None else reason['amount']}"
         for reason in demotion["reasons"]
     ]
     total = "out of the election" if demotion["excluded"] else str(demotion["total"])
@@ -344,13 +394,13 @@ def _adverts_detail(adverts: AdvertCounts) -> str:
     rejected = adverts["rejected"]
     return (
         f"{adverts['sent']} sent, {adverts['received']} received, "
-        f"{sum(rejected.values())} rejected{_counts(rejected)}"
+        f"{sum(rejected.values())} rejected{_counts(rejected, _describe_rejection)}"
     )
 
 
-def _counts(counts: Mapping[str, int]) -> str:
-    """Return a suffix such as " (a 1, b 2)", which is empty if there are no counts."""
-    listed = ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
+def _counts(counts: Mapping[str, int], describe: Callable[[str], str]) -> str:
+    """Return a suffix such as " (a: 1, b: 2)", which is empty if there are no counts."""
+    listed = ", ".join(f"{describe(code)}: {count}" for code, count in sorted(counts.items()))
     return f" ({listed})" if counts else ""
 
 

@@ -108,7 +108,7 @@ def test_notes_tell_what_a_person_should_look_at() -> None:
     assert row.endswith("0/1      2 masters (split brain); interface is down   unknown")
     assert below == [
         "intranet: 2 masters (split brain)",
-        "intranet: demoted by 128 (health/web)",
+        "intranet: demoted by 128 (health check web)",
         "intranet: peers run another configuration",
     ]
 
@@ -149,7 +149,7 @@ def test_detail_names_every_fact() -> None:
         "vmx0 (up)",
         "BACKUP for 3m12s",
         "172.27.27.2 (advskew 0, last advert 100ms ago)",
-        "0 sent, 7 received, 2 rejected (bad-digest 2)",
+        "0 sent, 7 received, 2 rejected (wrong key: 2)",
         "last one took 1.2ms",
         "yes (3 in a row)",
         "yes (1 in a row failed)",
@@ -238,3 +238,18 @@ def test_refused_configuration_names_its_problems() -> None:
 
 def test_address_conflict_names_the_other_host() -> None:
     assert "02:00:00:00:00:01" in describe_change({"event": "address-conflict", "mac": "02:00:00:00:00:01"})
+
+
+def test_the_status_has_words_in_place_of_codes() -> None:
+    reasons = [{"name": "carrier", "amount": None}, {"name": "health/web", "amount": 128}, {"name": "new", "amount": 1}]
+    group = group_status(
+        demotion={"total": 129, "excluded": True, "reasons": reasons},
+        transitions=3,
+        transitions_by_reason={"master-host-dead": 2, "successor-heard": 1},
+    )
+    words = "out of the election (no carrier, health check web, new), so this host cannot take over"
+    assert f"intranet: {words}" in status_table(status_document(group))
+    detail = group_detail(status_document(group), group)
+    assert f"Warning: {words}" in detail
+    assert "Demotion:     out of the election (no carrier excludes, health check web 128, new 1)" in detail
+    assert "Transitions:  3 (the host of the master does not answer: 2, the successor has taken over: 1)" in detail
