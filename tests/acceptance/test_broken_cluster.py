@@ -101,8 +101,10 @@ def test_an_installation_a_first_service_and_an_upgrade_cause_no_warning(cluster
     }
     print(status, found)
     assert not any(found.values()), found
-    assert status.startswith("1 group, all is well")
-    assert status.endswith(" protected: new connections, open connections, waiting clients")
+    assert status.startswith("lan-1 has a master; all is well")
+    assert status.endswith(
+        " protected: new connections when a node dies, open connections in a handover, waiting clients in a failover"
+    )
     assert carp(cluster, "doctor").endswith("1 address of a Service answers from this computer")
 
 
@@ -180,7 +182,7 @@ def a_firewall_blocks_the_port_of_the_service(cluster, master):
 
 def a_pool_is_in_another_subnet(cluster, master):
     cluster.apply(carp_pool("far", "192.0.2.200-192.0.2.210"))
-    yield "status", r"subnet of 192.0.2.200-192.0.2.210, but only in .*10.77.0.0/24"
+    yield "status", r"subnet of 192.0.2.200-192.0.2.210, but only in 10.77.0.0/24"
     cluster.api.delete(POOL, "far")
 
 
@@ -249,7 +251,7 @@ def another_host_has_the_address(cluster, master):
     host.ip(f"address add {ADDRESS}/24 dev eth0")
     host.ip("neigh flush all")
     host.run("ping", "-c1", "-W1", "-I", ADDRESS, master.host.address(), check=False)
-    yield "status", "sees another host with an address of the group"
+    yield "status", f"another host, with the MAC .*, answers for {ADDRESS}"
     host.ip(f"address del {ADDRESS}/24 dev eth0")
 
 

@@ -90,7 +90,9 @@ def assert_no_late_failure(cluster, victim):
 def test_doctor_and_status_notice_that_the_guide_was_followed(cluster):
     assert "ingress.md" not in survival.kubectl_carp(cluster, "doctor")
     status = survival.kubectl_carp(cluster, "status", check=False)
-    assert " ".join(status.split()).endswith(", pods behind an ingress controller that connects to ClusterIPs")
+    assert " ".join(status.split()).endswith(
+        ", clients of an ingress controller when a node dies (if it connects to ClusterIPs)"
+    )
 
 
 def test_no_request_fails_from_5_s_after_the_death_of_the_node_with_the_address_and_all_leaders(cluster):

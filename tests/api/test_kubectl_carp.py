@@ -112,7 +112,7 @@ def test_status_shows_what_the_cluster_shows(agents: StubAgents, api: KubeClient
     ready(api, "intranet", "10.77.0.101", "fd77::101")
     wait_condition(api, "intranet", "Degraded", "False")
     shown = kubectl.carp("status").splitlines()
-    assert shown[0] == "2 groups, all is well"
+    assert shown[0] == "both groups have a master; all is well"
     first, second, *_ = best(api, "web")
     (row,) = [line.split() for line in shown if line.startswith("web ")]
     assert row[:4] == ["web", str(api.get(GROUP, "web")["status"]["vhid"]), "10.77.0.100", first]

@@ -90,7 +90,7 @@ def test_the_plugin_finds_an_installation_whose_image_is_missing(
     said = " ".join(
         control_plane.namespace.run(plugin, "status", "--kubeconfig", str(control_plane._local_admin)).split()
     )
-    assert said.startswith("no CarpGroups, pods of kubecarp do not start, 1 pool in trouble")
+    assert said.startswith("no CarpGroups; pods of kubecarp do not start; pool lan needs attention")
     assert "vip-kubecarp-agent a cannot pull the image kubecarp:missing" in said
 
 

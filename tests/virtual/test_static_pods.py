@@ -73,7 +73,7 @@ def test_the_status_names_the_master_and_the_node_that_then_takes_over(plane):
     a, *_ = plane.start()
     master, successor, findings = plane.shown()
     assert (master, findings, plane.unready()) == ("a", set(), set())
-    assert plane.run("status")[1].startswith("1 group, all is well")
+    assert plane.run("status")[1].startswith("static/control-plane has a master; all is well")
     a.cut_power()
     plane.world.run(SETTLED_S)
     assert plane.world.watch(1) == [successor]

@@ -12,6 +12,7 @@ from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Any, NamedTuple
 
 from carp_operator.api.outages import outage_of, read_outages
+from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.service import Service
 from carp_operator.groups.doubts import unheard_members
 
@@ -180,6 +181,9 @@ def _known_cause(target: _Target, snapshot: Snapshot) -> str:
     group = target.group
     if outage := outage_of(target.service.key, read_outages(group.status)):
         return outage.message
+    degraded = group.conditions.get(ConditionType.DEGRADED)
+    if degraded and degraded.reason == Reason.ADDRESS_TAKEN:
+        return f"another host answers for an address of {group.name}"
     if not group.master or group.master in snapshot.silent_hosts():
         return f"no working node has the address; run `kubectl carp describe {group.name}`"
     if cause := unheard_members(group.status).get(group.master):

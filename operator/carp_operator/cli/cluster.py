@@ -140,7 +140,8 @@ class Cluster:
         avoids_hosts = any(node.detour.avoided for node in carp_nodes.values())
         operator = self.operator()
         nodes = self.nodes()
-        incomplete = self._incomplete_workloads()
+        workloads = self._workloads()
+        incomplete = _incomplete(workloads)
         lacks_members = any(group.ready_count < group.member_count for group in groups)
         lacks_sidecar = any(one.reported and not one.sidecar_running for one in carp_nodes.values())
         now = time.time() + self.ahead_s
@@ -158,6 +159,7 @@ class Cluster:
             obstacles=tuple(self._pod_problems(incomplete, pods)),
             node_pods=read_node_pods(filter(is_node_pod, pods)),
             control_plane=self._control_plane(groups, nodes or {}),
+            workloads=tuple(workloads),
             has_ingress=self._has_ingress(),
         )
         return replace(snapshot, logged_refusals=tuple(self._logged_refusals(snapshot, now)))
@@ -327,9 +329,13 @@ class Cluster:
                 raise
             return []
 
-    def events(self, group: str) -> list[EventSnapshot]:
-        """Return the Events about a group that the user may see, the oldest first."""
-        return self._events(f"regarding.kind=CarpGroup,regarding.name={group}")
+    def events(self, group: str, uid: str = "") -> list[EventSnapshot]:
+        """Return the Events about a group that the user may see, the oldest first.
+
+        With ``uid``, those of a deleted group of the same name are left out.
+        """
+        events = self._events(f"regarding.kind=CarpGroup,regarding.name={group}")
+        return [event for event in events if not uid or event.about_uid == uid]
 
     def marks(self) -> list[EventSnapshot]:
         """Return the Events about the operator's marks on pods, also refused ones, oldest first."""
@@ -345,17 +351,16 @@ class Cluster:
 
     def obstacles(self) -> list[PodProblem]:
         """Return why pods of kubecarp do not start, as far as the user may see it."""
-        incomplete = self._incomplete_workloads()
+        incomplete = _incomplete(self._workloads())
         return self._pod_problems(incomplete, self._pods()) if incomplete else []
 
-    def _incomplete_workloads(self) -> list[Workload]:
+    def _workloads(self) -> list[Workload]:
         collections = (paths.deployments(self.namespace), paths.daemon_sets(self.namespace))
-        workloads = [
+        return [
             read_workload(body)
             for collection in collections
             for body in self._list_if_allowed(collection, labels=PART_OF_KUBECARP)
         ]
-        return [workload for workload in workloads if workload.ready < workload.wanted]
 
     def _pods(self) -> list[Json]:
         """List kubecarp's pods. They can be megabytes, and `status --watch` polls every second."""
@@ -498,6 +503,10 @@ class Cluster:
             if entry.get("manager") == _FIELD_MANAGER:
                 return parse_time(entry.get("time") or "")
         return None
+
+
+def _incomplete(workloads: Iterable[Workload]) -> list[Workload]:
+    return [workload for workload in workloads if workload.ready < workload.wanted]
 
 
 def _http_status(error: OperatorError) -> int:

@@ -163,9 +163,10 @@ def _findings_of_status(session: Session) -> list[Finding]:
 def _evaluate(session: Session, snapshot: Snapshot) -> list[Finding]:
     now = session.cluster_time()
     snapshot = StaticPods(session).add_answers(snapshot)
+    status = evaluate(snapshot, now, recent_s=math.inf).without_repeats()
     return [
         replace(finding, word=subject)
-        for subject, finding in evaluate(snapshot, now, recent_s=math.inf).by_urgency()
+        for subject, finding in status.by_urgency()
         if finding.word not in (Note.MAINTENANCE, Note.CORDONED)
     ]
 

@@ -5,20 +5,24 @@ pods and the operator. ``kubectl carp status``, ``describe`` and ``drain`` all s
 """
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from carp_operator.api.reasons import (
     Note,
 )
 from carp_operator.api.service import Service
 
+from .answers import Evidence
 from .findings import ClusterStatus, Finding, Level, worst
 from .group_findings import evaluate_groups
+from .lost_nodes import find_lost_nodes
 from .node_findings import RECENT_S, evaluate_nodes, has_reported
 from .refused_writes import refusal_findings
+from .repeats import mark_repeats
 from .service_findings import findings_by_service, findings_of_pool, is_not_spread
 from .snapshot import LEASE_STALE_S, Snapshot
 from .static_groups import static_groups
-from .stuck_pods import PodProblem
+from .stuck_pods import PodProblem, Workload
 from .text import format_duration
 
 _UNINSTALLED_S = 10.0
@@ -42,6 +46,9 @@ def evaluate(
     silent = snapshot.silent_hosts()
     replaced = snapshot.nodes_being_updated(now)
     groups, group_findings = evaluate_groups(snapshot, selected, silent, replaced, now)
+    operator_findings = tuple(_operator_findings(snapshot, now))
+    evidence = Evidence(snapshot, now, operator_findings)
+    groups = [replace(group, master_doubt=evidence.doubt_master(group)) for group in groups]
     node_findings = evaluate_nodes(snapshot, selected, groups, now, recent_s)
     for group, findings in static_groups(snapshot):
         if not selected or group.name in selected:
@@ -56,12 +63,12 @@ def evaluate(
         name for name in snapshot.nodes or () if not has_reported(snapshot.carp_nodes.get(name))
     ]
     named = {*selected, *(service.key for service in services)} if selected else None
-    return ClusterStatus(
+    status = ClusterStatus(
         write_findings=tuple(refusal_findings(snapshot, now, named)),
         groups=tuple(groups),
         group_findings=group_findings,
         node_findings=node_findings,
-        operator_findings=tuple(_operator_findings(snapshot, now)),
+        operator_findings=operator_findings,
         service_findings=findings_by_service(services, has_pools=bool(snapshot.pools)),
         without_address=frozenset(without_address),
         not_spread=sum(map(is_not_spread, services)),
@@ -69,7 +76,10 @@ def evaluate(
         pod_findings=evaluate_pods(snapshot.obstacles),
         unreported=tuple(sorted(unreported)) if snapshot.has_chart else (),
         hidden=frozenset({"nodes"}) if snapshot.nodes is None else frozenset(),
+        answer=evidence.answer(groups, group_findings),
+        lost_nodes=find_lost_nodes(snapshot, groups, node_findings, now),
     )
+    return mark_repeats(status)
 
 
 def evaluate_pods(obstacles: Iterable[PodProblem]) -> dict[str, tuple[Finding, ...]]:
@@ -100,6 +110,14 @@ def _operator_findings(snapshot: Snapshot, now: float) -> Iterable[Finding]:
     elif operator:
         message = (
             f"the operator has been silent for {format_duration(now - operator.renewed)}: "
-            "what is shown may be old. Failover does not need it; look at its pod"
+            "what is shown may be old. Failover does not need it; "
+            f"{_operator_remedy(snapshot.operators)}"
         )
         yield Finding(Level.LOOK, Note.OPERATOR_SILENT, message)
+
+
+def _operator_remedy(deployment: Workload | None) -> str:
+    if deployment is None or deployment.wanted:
+        return "look at its pod"
+    command = f"kubectl -n {deployment.namespace} scale deployment {deployment.name} --replicas=2"
+    return f"it is scaled to 0, and `{command}` starts it"

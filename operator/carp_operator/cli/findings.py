@@ -1,15 +1,16 @@
 """The findings of ``kubectl carp`` and their summary. ``evaluation.py`` computes them."""
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
+from typing import NamedTuple, Self
 
 from carp_operator.api.reasons import (
     Note,
 )
 
 from .snapshot import GroupSnapshot
-from .text import count
+from .text import count, named
 
 _OPERATOR_HEADLINES: dict[str, str] = {
     Note.OPERATOR_SILENT: "the operator is silent",
@@ -46,6 +47,27 @@ class Finding:
     """The message for the user."""
     is_risk: bool = False
     """Whether this note is a warning of a node's program that clients could notice."""
+    brief: str | None = field(default=None, compare=False)
+    """What is left to say if another finding has the cause (``repeats.py``). It may be empty."""
+
+
+class Answer(NamedTuple):
+    """Whether the addresses are served, in words. ``answers.py`` computes it."""
+
+    faults: tuple[str, ...] = ()
+    """Which groups and Services are not served, or may not be."""
+    served: str = ""
+    """That the remaining groups have a master. Empty if there are none."""
+    failing: frozenset[str] = frozenset()
+    """The groups that ``faults`` are about."""
+
+
+class LostNode(NamedTuple):
+    """A node that is gone. ``state`` completes "the node is", as "down" does."""
+
+    name: str
+    state: str
+    duration: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,6 +99,8 @@ class ClusterStatus:
     """The nodes whose kubecarp pod has never reported."""
     hidden: frozenset[str] = field(default_factory=frozenset)
     """What the user may not read. The only possible entry is ``nodes``."""
+    answer: Answer = field(default_factory=Answer)
+    lost_nodes: tuple[LostNode, ...] = ()
 
     @property
     def wrong_groups(self) -> list[str]:
@@ -109,50 +133,73 @@ class ClusterStatus:
     def healthy(self) -> bool:
         return self.level is Level.NOTE
 
+    def without_repeats(self) -> Self:
+        """Return the status for a person, in which each cause appears once."""
+        return replace(
+            self,
+            group_findings=_briefly(self.group_findings),
+            node_findings=_briefly(self.node_findings),
+            pool_findings=_briefly(self.pool_findings),
+        )
+
     @property
     def headline(self) -> str:
-        """A summary in one line, such as ``3 groups, all is well``."""
-        groups = len(self.groups)
-        parts = []
-        if wrong := len(self.wrong_groups):
-            subject = str(wrong) if groups > 1 else "it"
-            verb = "needs" if wrong == 1 else "need"
-            parts.append(f"{subject} {verb} attention")
-        if any(worst(findings) > Level.NOTE for findings in self.pod_findings.values()):
-            parts.append("pods of kubecarp do not start")
-        if worst(self.write_findings) > Level.NOTE:
-            parts.append("the API server refuses writes of kubecarp")
-        failing_nodes = sum(
-            worst(findings) > Level.NOTE for findings in self.node_findings.values()
-        )
-        if failing_nodes:
-            parts.append(f"{count(failing_nodes, 'node')} in trouble")
-        if self.pool_findings:
-            parts.append(f"{count(len(self.pool_findings), 'pool')} in trouble")
-        parts += self._summarize_services()
-        parts += [_OPERATOR_HEADLINES[finding.word] for finding in self.operator_findings]
-        codes = {finding.word for findings in self.node_findings.values() for finding in findings}
-        parts += [text for code, text in _NOTE_HEADLINES.items() if code in codes]
-        if any(group.is_unseen for group in self.groups):
-            parts.append("the static pods were not checked")
-        if not parts and any(one.is_risk for found in self.node_findings.values() for one in found):
-            parts.append("a node has a warning")
-        if not groups:
-            return ", ".join(["no CarpGroups", *parts])
-        summary = ", ".join(parts) or "all is well"
-        return f"{count(groups, 'group')}, {summary}"
+        """One line that says whether the addresses are served, and then what is wrong.
 
-    def _summarize_services(self) -> list[str]:
-        failing = {
-            name for name, findings in self.service_findings.items() if worst(findings) > Level.NOTE
-        }
-        waiting = len(failing & self.without_address)
-        counts = (
-            (waiting, "Service waits for an address", "Services wait for an address"),
-            (len(failing) - waiting, "Service needs attention", "Services need attention"),
-            (self.not_spread, "Service is not spread", "Services are not spread"),
-        )
-        return [count(number, singular, plural) for number, singular, plural in counts if number]
+        An example is ``node-1 is down for 23s; both groups have a master``.
+        """
+        waiting = sorted(self.service_findings.keys() & self.without_address)
+        faults = [
+            *self._describe_lost_nodes(),
+            *self.answer.faults,
+            *_say(waiting, "Service", "{} has no address", "{} have no address"),
+        ]
+        causes = list(self._describe_causes())
+        if not self.groups:
+            return "; ".join([*faults, "no CarpGroups", *causes])
+        if not (faults or causes):
+            findings = (one for found in self.node_findings.values() for one in found)
+            has_risk = any(one.is_risk for one in findings)
+            causes = ["a node has a warning" if has_risk else "all is well"]
+        return "; ".join(filter(None, [*faults, self.answer.served, *causes]))
+
+    def _describe_lost_nodes(self) -> Iterator[str]:
+        by_state: dict[str, list[LostNode]] = {}
+        for node in self.lost_nodes:
+            by_state.setdefault(node.state, []).append(node)
+        for state, nodes in by_state.items():
+            duration = f" for {nodes[0].duration}" if nodes[0].duration else ""
+            names = [node.name for node in nodes]
+            yield from _say(names, "node", f"{{}} is {state}{duration}", f"{{}} are {state}")
+
+    def _describe_causes(self) -> Iterator[str]:
+        """Yield a few words about each fault that the answer and the lost nodes do not cover."""
+        if _failing(self.pod_findings):
+            yield "pods of kubecarp do not start"
+        if worst(self.write_findings) > Level.NOTE:
+            yield "the API server refuses writes of kubecarp"
+        yield from (_OPERATOR_HEADLINES[finding.word] for finding in self.operator_findings)
+        nodes = _failing(self.node_findings, {node.name for node in self.lost_nodes})
+        stopped = [
+            name
+            for name in nodes
+            if any(one.word == Note.SIDECAR_NOT_RUNNING for one in self.node_findings[name])
+        ]
+        if stopped:
+            yield f"kubecarp does not run on {named(stopped, 'node')}"
+        for kind, names in (
+            ("node", [name for name in nodes if name not in stopped]),
+            ("pool", [f"pool {name}" for name in self.pool_findings]),
+            ("group", _failing(_briefly(self.group_findings), self.answer.failing)),
+            ("Service", _failing(self.service_findings, self.without_address)),
+        ):
+            yield from _say(names, kind, "{} needs attention", "{} need attention")
+        if self.not_spread:
+            yield count(self.not_spread, "Service is not spread", "Services are not spread")
+        codes = {finding.word for findings in self.node_findings.values() for finding in findings}
+        yield from (text for code, text in _NOTE_HEADLINES.items() if code in codes)
+        if any(group.is_unseen for group in self.groups):
+            yield "the static pods were not checked"
 
     def _all_findings(self) -> Iterable[tuple[Finding, ...]]:
         yield from self.group_findings.values()
@@ -167,3 +214,27 @@ class ClusterStatus:
 def worst(findings: Iterable[Finding]) -> Level:
     """Return the highest level among the findings, or NOTE if there are none."""
     return max((finding.level for finding in findings), default=Level.NOTE)
+
+
+def _failing(findings: Mapping[str, Iterable[Finding]], skipped: Container[str] = ()) -> list[str]:
+    """Return the subjects that need attention."""
+    return sorted(
+        name
+        for name, found in findings.items()
+        if worst(found) > Level.NOTE and name not in skipped
+    )
+
+
+def _briefly(findings: Mapping[str, Iterable[Finding]]) -> dict[str, tuple[Finding, ...]]:
+    """Replace each message with its brief one, and drop the findings of which nothing is left."""
+    return {
+        name: tuple(
+            replace(one, sentence=one.brief or one.sentence) for one in found if one.brief != ""
+        )
+        for name, found in findings.items()
+    }
+
+
+def _say(names: Sequence[str], kind: str, one: str, several: str) -> list[str]:
+    """Return the sentence about one or several subjects, or an empty list if there are none."""
+    return [(several if names[1:] else one).format(named(names, kind))] if names else []

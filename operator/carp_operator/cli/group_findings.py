@@ -22,7 +22,6 @@ from carp_operator.groups.masters import find_masters
 from carp_operator.groups.spec_warnings import api_address_warning
 
 from .findings import Finding, Level, worst
-from .node_findings import RESET_SUFFIX
 from .snapshot import GroupSnapshot, MemberSnapshot, Snapshot
 from .text import age, listed
 
@@ -57,10 +56,6 @@ def evaluate_groups(
     now: float,
 ) -> tuple[list[GroupSnapshot], dict[str, tuple[Finding, ...]]]:
     """Return the corrected groups, the most urgent first, and the findings of each."""
-    # A detour that is off still reports silent hosts, but it resets no connections.
-    resets = any(
-        node.detour.avoided and not node.detour.reason for node in snapshot.carp_nodes.values()
-    )
     drained = {
         name for name, node in (snapshot.nodes or {}).items() if node.cordoned or node.maintenance
     }
@@ -75,10 +70,8 @@ def evaluate_groups(
     for stored in snapshot.groups:
         if selected and stored.name not in selected:
             continue
-        group = _exclude_dead_members(stored, doubts, silent, resets=resets)
-        # If the operator has died with the master, the status stays outdated for a while.
-        lag_s = 0.0 if group.master in silent else _STATUS_LAG_S
-        master = _newer_master(group, snapshot, now, lag_s)
+        group = _exclude_dead_members(stored, doubts, silent)
+        master = _newer_master(group, snapshot, silent, now)
         findings[group.name] = tuple(
             _excuse_update(finding, group, restarting, drained)
             for finding in _group_findings(group, master, drained, now)
@@ -124,17 +117,14 @@ def _is_restarting(member: MemberSnapshot, group: str, carp_node: CarpNode) -> b
 
 
 def _exclude_dead_members(
-    group: GroupSnapshot, doubts: Mapping[str, Doubt], silent: Mapping[str, str], *, resets: bool
+    group: GroupSnapshot, doubts: Mapping[str, Doubt], silent: Mapping[str, str]
 ) -> GroupSnapshot:
     """Set a member to not ready if it is in ``doubts`` or does not answer pings.
 
     The status of the group can take up to 60 s to show that. ``silent`` maps each host that does
-    not answer to ``Silent`` or ``Dead``. ``resets`` says whether the detour resets the connections
-    to pods on a dead host.
+    not answer to ``Silent`` or ``Dead``.
     """
-    members = tuple(
-        _correct_member(member, doubts, silent, resets=resets) for member in group.members
-    )
+    members = tuple(_correct_member(member, doubts, silent) for member in group.members)
     lost = sum(member.ready for member in group.members) - sum(member.ready for member in members)
     group = replace(group, members=members, ready_count=max(0, group.ready_count - lost))
     if group.successor in silent or group.successor in doubts:
@@ -143,7 +133,7 @@ def _exclude_dead_members(
 
 
 def _correct_member(
-    member: MemberSnapshot, doubts: Mapping[str, Doubt], silent: Mapping[str, str], *, resets: bool
+    member: MemberSnapshot, doubts: Mapping[str, Doubt], silent: Mapping[str, str]
 ) -> MemberSnapshot:
     if member.ready and (doubt := doubts.get(member.node)):
         message = _NODE_NOT_READY if doubt is Doubt.NODE_NOT_READY else MEMBER_MESSAGES[doubt]
@@ -152,8 +142,6 @@ def _correct_member(
         return member
     if member.ready:
         message = "it does not answer pings"
-        if resets and silent[member.node] == "Dead":
-            message += RESET_SUFFIX
         member = replace(member, ready=False, reason=Note.AVOIDED, message=message)
     return replace(member, state=silent[member.node], since="")
 
@@ -244,22 +232,29 @@ def _condition_findings(group: GroupSnapshot) -> Iterable[Finding]:
 
 
 def _newer_master(
-    group: GroupSnapshot, snapshot: Snapshot, now: float, lag_s: float
+    group: GroupSnapshot, snapshot: Snapshot, silent: Collection[str], now: float
 ) -> _Master | None:
-    """Return the master that the nodes report, if the group's status is ``lag_s`` behind."""
+    """Return the master that the nodes report, if the group's status is behind."""
     if snapshot.nodes is None or not group.looked_at:
+        return None
+    # The operator has asked all masters, and knows more than their reports show.
+    split = group.conditions.get(ConditionType.SPLIT_BRAIN)
+    if split and split.status == "True" and not snapshot.is_operator_silent(now):
         return None
     reports = {
         name: node.groups[group.name]
         for name, node in snapshot.carp_nodes.items()
-        if group.name in node.groups
+        if group.name in node.groups and name not in silent
     }
     master = find_masters(reports, snapshot.nodes, snapshot.carp_nodes, now).node
     since = reports[master].since if master else ""
     changed = parse_time(since)
     if not master or master == group.master or changed is None:
         return None
-    return _Master(master, since) if max(0.0, now - changed) >= lag_s else None
+    # A master that has not stepped down may be dead, and the operator may have died with it.
+    has_stayed = group.master in reports and reports[group.master].state == "Master"
+    is_urgent = has_stayed or group.master in silent or snapshot.is_operator_silent(now)
+    return _Master(master, since) if is_urgent or now - changed >= _STATUS_LAG_S else None
 
 
 def _newer_master_message(group: GroupSnapshot, newer_master: _Master, now: float) -> str:

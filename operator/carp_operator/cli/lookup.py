@@ -10,6 +10,7 @@ from ipaddress import IPv4Address, IPv6Address
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.group import read_addresses
 from carp_operator.api.names import LOAD_BALANCER_CLASS
+from carp_operator.api.pool import CarpPool
 from carp_operator.api.service import Service
 
 from .cluster import Cluster
@@ -24,8 +25,18 @@ GROUP_HELP = (
     "or the NAME or NAMESPACE/NAME of a Service."
 )
 _GROUP_KINDS = ("carp", "carpgroup", "carpgroups", "carpgroup.kubecarp.io")
+_POOL_KINDS = ("carppool", "carppools", "carppool.kubecarp.io")
 _SERVICE_KINDS = ("service", "services", "svc")
 """The spellings of KIND in kubectl's KIND/NAME."""
+
+
+class UnknownName(OperatorError):
+    """No group and no Service has the name."""
+
+
+def find_pool(word: str, pools: Iterable[CarpPool]) -> CarpPool | None:
+    """Return the pool that ``word`` names as NAME or carppool/NAME, or None."""
+    return next((pool for pool in pools if pool.name == _without_kind(word, _POOL_KINDS)), None)
 
 
 def find_group(cluster: Cluster, word: str) -> str:
@@ -116,13 +127,17 @@ def groups_for(
         return [name]
     if STATIC_PREFIX + word in groups:
         return [STATIC_PREFIX + word]
+    pool = _without_kind(word, _POOL_KINDS)
+    if made := sorted(name for name, group in groups.items() if group.pool and group.pool == pool):
+        choice = f"one of its groups {listed(made)}" if made[1:] else f"its group {made[0]}"
+        raise UnknownName(f"{clean(pool)} is a CarpPool; name a Service, or {choice}")
     if "/" in word:
-        raise OperatorError(
+        raise UnknownName(
             f"there is no CarpGroup {clean(word)}; "
             "no Service of type LoadBalancer that you may list has that name either"
         )
     kind = "CarpGroup or LoadBalancer Service" if services else "CarpGroup"
-    raise OperatorError(
+    raise UnknownName(
         unknown(kind, word, sorted({*groups, *(service.name for service in services)}))
     )
 

@@ -38,6 +38,7 @@ _COMMANDS = {
     "render": "static.render",
     "static-pod": "static.static_pod",
     "completion": "completion",
+    "version": "version",
 }
 """The module of each command. Only the one that runs is imported, for a quick start."""
 

@@ -19,11 +19,11 @@ from carp_protocol.errors import group_of_problem
 from .findings import Finding, Level
 from .node_pods import NodePod
 from .snapshot import GroupSnapshot, Snapshot
-from .text import age, count, listed
+from .text import age, count, listed, named
 
 RECENT_S = 900.0
 """For how long the status shows a warning that was logged once."""
-RESET_SUFFIX = ", and its clients are reset as resetAfter says"
+_NEVER = "Never"
 
 
 def evaluate_nodes(
@@ -48,7 +48,13 @@ def evaluate_nodes(
         pod = snapshot.node_pods.get(name)
         doubts = snapshot.doubts(name, Effect.FINDING, now)
         findings[name] = [
-            *_report_findings(carp_node, doubts, selected, is_replaced=name in starting),
+            *_report_findings(
+                carp_node,
+                doubts,
+                selected,
+                _pod_remedy(snapshot, pod),
+                is_replaced=name in starting,
+            ),
             *_out_of_service_findings(node),
         ]
         # On a dead node, or after an uninstallation, the agent is not the cause.
@@ -89,7 +95,12 @@ def _concerns(problem: str, groups: Iterable[str]) -> bool:
 
 
 def _report_findings(
-    carp_node: CarpNode | None, doubts: list[Doubt], groups: Iterable[str], *, is_replaced: bool
+    carp_node: CarpNode | None,
+    doubts: list[Doubt],
+    groups: Iterable[str],
+    remedy: str,
+    *,
+    is_replaced: bool,
 ) -> Iterable[Finding]:
     # Only a node that runs our pod can have virtual IPs, so we ignore the state of the others.
     if carp_node is not None and carp_node.reported:
@@ -105,7 +116,7 @@ def _report_findings(
             yield Finding(
                 Level.LOOK,
                 Note.SIDECAR_NOT_RUNNING,
-                "the sidecar does not run; look at the node's pod",
+                f"the sidecar does not run{remedy}",
             )
         if Doubt.OUTDATED_VIEW in doubts:
             yield Finding(
@@ -121,9 +132,21 @@ def _report_findings(
         yield Finding(
             Level.LOOK,
             Note.NOT_REPORTING,
-            f"no agent has reported, but {count(len(carp_node.spec_groups), 'group')} should run; "
-            "look at the node's pod",
+            f"no agent has reported, but {count(len(carp_node.spec_groups), 'group')} "
+            f"should run{remedy}",
         )
+
+
+def _pod_remedy(snapshot: Snapshot, pod: NodePod | None) -> str:
+    """Return the end of a sentence about a node on which kubecarp's pod does not work."""
+    if pod:
+        return f"; `kubectl -n {pod.namespace} describe pod {pod.name}` says why"
+    if snapshot.agents and not snapshot.agents.wanted:
+        return (
+            f", because the DaemonSet {snapshot.agents.name} selects no node; "
+            "correct its nodeSelector or its tolerations"
+        )
+    return "; look at the node's pod"
 
 
 def _out_of_service_findings(node: Node) -> Iterable[Finding]:
@@ -174,13 +197,30 @@ def _avoided_host_findings(
         elif has_rules:
             message += ", so new connections avoid its pods"
             if silent.get(name) == "Dead":
-                message += RESET_SUFFIX
+                message += _describe_resets(snapshot)
         if not is_returning:
             message += "; check the host and its network"
         # A host that is back needs no attention, because its pods get connections within a minute.
         yield name, Finding(Level.NOTE if is_returning else Level.LOOK, Note.AVOIDED, message)
         if name in silent and (mark := snapshot.mark_of(name, since)):
             yield name, Finding(Level.NOTE, mark.reason, mark.note)
+
+
+def _describe_resets(snapshot: Snapshot) -> str:
+    """Return the end of a sentence about the connections that depended on a dead node."""
+    default = snapshot.agents.reset_after if snapshot.agents else ""
+    subject = ", and those that depended on it"
+    if not default:
+        return f"{subject} may have been reset"
+    groups: dict[str, list[str]] = {}
+    for group in snapshot.groups:
+        if group.reset_after not in ("", default):
+            when = "never" if group.reset_after == _NEVER else f"after {group.reset_after}"
+            groups.setdefault(when, []).append(group.name)
+    others = ", ".join(f"{named(names, 'group')}: {when}" for when, names in groups.items())
+    if default == _NEVER:
+        return f"{subject} are not reset ({others})" if others else ""
+    return f"{subject} were reset after {default}" + (f" ({others})" if others else "")
 
 
 def warning_findings(

@@ -56,7 +56,7 @@ from carp_protocol.settings.document import format_duration_s
 
 from .logged_refusals import LoggedRefusal
 from .node_pods import NodePod
-from .stuck_pods import PodProblem
+from .stuck_pods import AGENT_COMPONENTS, PodProblem, Workload
 
 LEASE_STALE_S = 20.0
 """The operator counts as silent if its Lease is this old.
@@ -83,6 +83,7 @@ class GroupSnapshot:
     """One CarpGroup, with the fields of its spec and its status that the plugin shows."""
 
     name: str
+    uid: str = ""
     created: str = ""
     generation: int = 0
     observed_generation: int = 0
@@ -113,7 +114,11 @@ class GroupSnapshot:
     """The CarpPool for which the operator made the group. It is empty for a user's group."""
     is_static: bool = False
     """Whether static pods run the group, so that no CarpGroup exists for it."""
+    reset_after: str = ""
+    """The ``resetAfter`` of the spec."""
     master: str = ""
+    master_doubt: str = ""
+    """Why the master may be none: ``silent`` or ``unconfirmed``. ``evaluate`` sets this."""
     since: str = ""
     interface: str = ""
     successor: str = ""
@@ -194,6 +199,7 @@ class EventSnapshot:
     note: str
     warning: bool
     about: str = ""
+    about_uid: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -260,6 +266,18 @@ class Snapshot:
     """Whether the user can see an IngressClass or a GatewayClass."""
     node_pods: Mapping[str, NodePod] = field(default_factory=dict)
     """kubecarp's pod on each node. They are read only while a pod or a node has a fault."""
+    workloads: tuple[Workload, ...] = ()
+    """kubecarp's Deployment and DaemonSet, if the user may list them."""
+
+    @property
+    def agents(self) -> Workload | None:
+        """The DaemonSet."""
+        return next((one for one in self.workloads if one.component in AGENT_COMPONENTS), None)
+
+    @property
+    def operators(self) -> Workload | None:
+        """The Deployment."""
+        return next((one for one in self.workloads if one.component == "operator"), None)
 
     def is_operator_silent(self, now: float) -> bool:
         """Whether the operator has not renewed its Lease in time."""
@@ -414,6 +432,7 @@ def _read_group(body: Mapping[str, Any]) -> GroupSnapshot:
     return _GROUP_READER.read(
         status,
         name=metadata["name"],
+        uid=_text_field(metadata, "uid"),
         created=_text_field(metadata, "creationTimestamp"),
         generation=int(metadata.get("generation") or 0),
         # The status says what runs. These three count only until the operator has written one.
@@ -426,6 +445,7 @@ def _read_group(body: Mapping[str, Any]) -> GroupSnapshot:
         peer_mode=_enum_field(spec.get("peers") or {}, "mode", PeerMode.MULTICAST),
         preempts=bool((spec.get("preemption") or {}).get("enabled")),
         sync_group=_text_field(spec, "syncGroup"),
+        reset_after=_text_field(spec, "resetAfter"),
         keeps_on_cordon=spec.get("onCordon") == "Keep",
         secret=_text_field(authentication.get("secretRef") or {}, "name"),
         health_checks=tuple(str(check["name"]) for check in checks),
@@ -475,6 +495,7 @@ def read_event(body: Mapping[str, Any]) -> EventSnapshot:
         note=_text_field(body, "note"),
         warning=body.get("type") == "Warning",
         about=_text_field(body.get("regarding") or {}, "name"),
+        about_uid=_text_field(body.get("regarding") or {}, "uid"),
     )
 
 

@@ -11,6 +11,8 @@ from typing import Any
 from .text import listed
 
 PART_OF_KUBECARP = "app.kubernetes.io/part-of=kubecarp"
+AGENT_COMPONENTS = ("agent", "node")
+"""The labels of the DaemonSet. An installation of the first release keeps the second one."""
 _COMPONENT = "app.kubernetes.io/component"
 _STARTING = ("", "ContainerCreating", "PodInitializing")
 _NO_IMAGE = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
@@ -29,6 +31,9 @@ class Workload:
     wanted: int
     made: int
     ready: int
+    version: str = ""
+    reset_after: str = ""
+    """The Helm value ``detour.resetAfter``, if the workload runs the detour."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +63,16 @@ def read_workload(body: Mapping[str, Any]) -> Workload:
         wanted=body["spec"].get("replicas") or status.get("desiredNumberScheduled", 0),
         made=status.get("replicas") or status.get("currentNumberScheduled", 0),
         ready=status.get("readyReplicas") or status.get("numberReady", 0),
+        version=(metadata.get("labels") or {}).get("app.kubernetes.io/version", ""),
+        reset_after=_option(body, "--reset-after="),
     )
+
+
+def _option(workload: Mapping[str, Any], prefix: str) -> str:
+    """Return the value of an option in the arguments of a workload's containers, or ""."""
+    pod = (workload["spec"].get("template") or {}).get("spec") or {}
+    arguments = (word for one in pod.get("containers") or () for word in one.get("args") or ())
+    return next((word.removeprefix(prefix) for word in arguments if word.startswith(prefix)), "")
 
 
 def find_pod_problems(
@@ -81,8 +95,8 @@ def find_pod_problems(
 
 
 def is_node_pod(pod: Mapping[str, Any]) -> bool:
-    """Return whether the pod belongs to the DaemonSet, which the first release labelled "node"."""
-    return _component(pod) in ("agent", "node")
+    """Return whether the pod belongs to the DaemonSet."""
+    return _component(pod) in AGENT_COMPONENTS
 
 
 def _component(body: Mapping[str, Any]) -> str:

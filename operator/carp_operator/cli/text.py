@@ -3,7 +3,7 @@
 ``clean`` escapes the control characters in a text, so that it is safe to print on a terminal.
 """
 
-__all__ = ["age", "clean", "count", "format_duration", "listed", "local_time", "unknown"]
+__all__ = ["age", "clean", "count", "format_duration", "listed", "local_time", "named", "unknown"]
 
 import difflib
 from collections.abc import Iterable, Sequence
@@ -45,6 +45,11 @@ def listed(names: Iterable[str]) -> str:
     if len(items) > _MAX_LISTED:
         return f"{', '.join(items[:_MAX_LISTED])} and {len(items) - _MAX_LISTED} more"
     return " and ".join(filter(None, (", ".join(items[:-1]), *items[-1:])))
+
+
+def named(names: Sequence[str], thing: str) -> str:
+    """Return one or two names, or else their number: ``a and b``, ``3 groups``."""
+    return listed(names) if len(names) <= 2 else count(len(names), thing)
 
 
 def unknown(kind: str, name: str, known: Sequence[str]) -> str:

@@ -53,25 +53,24 @@ class Effect(Enum):
     """The conditions of Services that rest on the report are not true."""
     FINDING = auto()
     """``kubectl carp status`` names the node."""
+    NO_EVIDENCE = auto()
+    """``kubectl carp status`` does not conclude from the report that a group has a master."""
     NO_OTHER_FINDINGS = auto()
     """The warnings of the node's programs, and the results of its pings, are ignored."""
 
 
 _IS_DOWN = {Effect.NO_NEW_GROUPS, Effect.REPORT_IGNORED, Effect.MEMBER_NOT_READY, Effect.FINDING}
+_IS_UNHEARD = {Effect.MEMBER_NOT_READY, Effect.SERVICES_OUTDATED, Effect.NO_EVIDENCE}
 _EFFECTS = {
-    Doubt.NODE_NOT_READY: {*_IS_DOWN, Effect.SERVICES_OUTDATED, Effect.NO_OTHER_FINDINGS},
-    Doubt.SIDECAR_NOT_RUNNING: _IS_DOWN,
-    Doubt.NO_REPORT_SINCE_READY: {Effect.MEMBER_NOT_READY, Effect.SERVICES_OUTDATED},
-    Doubt.MISSED_ROLL_CALL: {
-        Effect.REPORT_IGNORED,
-        Effect.MEMBER_NOT_READY,
-        Effect.SERVICES_OUTDATED,
-    },
-    Doubt.IGNORES_CHANGES: {Effect.MEMBER_NOT_READY, Effect.SERVICES_OUTDATED},
+    Doubt.NODE_NOT_READY: {*_IS_DOWN, *_IS_UNHEARD, Effect.NO_OTHER_FINDINGS},
+    Doubt.SIDECAR_NOT_RUNNING: {*_IS_DOWN, Effect.NO_EVIDENCE},
+    Doubt.NO_REPORT_SINCE_READY: _IS_UNHEARD,
+    Doubt.MISSED_ROLL_CALL: {*_IS_UNHEARD, Effect.REPORT_IGNORED},
+    Doubt.IGNORES_CHANGES: _IS_UNHEARD,
     Doubt.UNREADABLE: {Effect.NO_NEW_GROUPS},
     Doubt.OUTDATED_VIEW: {Effect.SERVICES_OUTDATED, Effect.FINDING},
-    Doubt.AGENT_NOT_READY: {Effect.FINDING},
-    Doubt.MISSED_HEARTBEAT: {Effect.FINDING},
+    Doubt.AGENT_NOT_READY: {Effect.FINDING, Effect.NO_EVIDENCE},
+    Doubt.MISSED_HEARTBEAT: {Effect.FINDING, Effect.NO_EVIDENCE},
 }
 MEMBER_REASONS = {
     Doubt.NODE_NOT_READY: MemberReason.NODE_NOT_READY,

@@ -32,6 +32,20 @@ _FAILOVER_CAUSES = {
     "master-process-dead": "the sidecar of the master is gone",
 }
 """Messages for the reason codes of a takeover that was not planned."""
+_OTHER_CAUSES = {
+    "started": "its sidecar has started",
+    "link-up": "its interface came up",
+    "link-down": "its interface went down",
+    "closed": "its sidecar stops, or the group was removed",
+    "better-master": "it gave way to a better master",
+    "parked-elsewhere": "it cannot serve, and another node answers for the addresses",
+    "successor-heard": "it has handed over",
+    "requested": "a handover was requested",
+    "excluded": "it has left the election",
+    "stalled": "its adverts were so late that a backup may have replaced it",
+    "address-failed": "its kernel refused the addresses",
+}
+"""Messages for the reason codes of all other changes of a member's state."""
 _WARNING_REASONS = {
     Reason.ADDRESS_TAKEN: EventReason.ADDRESS_CONFLICT,
     Reason.AUTHENTICATION_FAILED: EventReason.AUTHENTICATION_FAILED,
@@ -185,8 +199,8 @@ def _master_event(
 
 
 def describe_cause(code: str) -> str:
-    """Say why a member has become master. An unknown reason code is returned as it is."""
-    return (_FAILOVER_CAUSES | _HANDOVER_CAUSES).get(code, code)
+    """Say why a member is in its state. An unknown reason code is returned as it is."""
+    return (_FAILOVER_CAUSES | _HANDOVER_CAUSES | _OTHER_CAUSES).get(code, code)
 
 
 def _master_lost_event(

@@ -15,6 +15,7 @@ from carp_operator.cli.session import DONE, Session, cluster_options, wait_optio
 from carp_operator.cli.show.views import addresses
 from carp_operator.cli.snapshot import GroupSnapshot
 from carp_operator.cli.terminal import Screen, compact_table
+from carp_operator.cli.text import listed
 from carp_protocol.settings.config import Mode
 
 from .handover import TIMEOUT_S, hand_over
@@ -60,9 +61,11 @@ class _Step(NamedTuple):
 def command(session: Session, dry_run: bool, timeout: float, no_wait: bool) -> int:
     """Run ``kubectl carp balance``, and return the exit code."""
     screen = Screen()
-    moves = plan_moves(session.cluster.groups().values())
+    groups = session.cluster.groups().values()
+    moves = plan_moves(groups)
     if not moves:
-        screen.say("the groups are balanced, or cannot move")
+        for line in _why_nothing_moves(groups):
+            screen.say(line)
         return DONE
     if dry_run:
         cells = [
@@ -97,6 +100,34 @@ def plan_moves(groups: Iterable[GroupSnapshot]) -> list[Move]:
         for name, (first, *followers) in sorted(units.items())
         if masters[name] != first.master
     ]
+
+
+def _why_nothing_moves(groups: Iterable[GroupSnapshot]) -> list[str]:
+    """Say that the groups are balanced, or what keeps each surplus group on its node."""
+    groups = sorted((group for group in groups if group.master), key=lambda group: group.name)
+    if not groups:
+        return ["no group has a master, so nothing can move"]
+    load = Counter(group.master for group in groups)
+    stuck: defaultdict[str, list[str]] = defaultdict(list)
+    for group in groups:
+        idle = {one.node for one in group.members if load[one.node] + 1 < load[group.master]}
+        if idle:
+            stuck[_why_stuck(group, idle)].append(group.name)
+    if not stuck:
+        return ["the groups are balanced"]
+    reasons = [f"{listed(names)}: {why}" for why, names in stuck.items()]
+    return ["the groups are not balanced, but none can move", *reasons]
+
+
+def _why_stuck(group: GroupSnapshot, idle: set[str]) -> str:
+    """Say why a group does not move to one of these members, which have fewer groups."""
+    if group.preempts:
+        return "preemption would move it back"
+    if group.mode is not Mode.STRICT:
+        return "Compatible mode cannot choose a successor"
+    if idle.isdisjoint(_candidates(group)):
+        return "no healthy member has fewer groups"
+    return "its sync group moves only as a whole"
 
 
 def _units(groups: Iterable[GroupSnapshot]) -> list[list[GroupSnapshot]]:

@@ -1,6 +1,6 @@
-"""``kubectl carp describe``: shows everything about one group.
+"""``kubectl carp describe``: shows everything about one group or pool.
 
-This module reads the objects, and ``detail.py`` lays them out.
+This module reads the objects, and ``detail.py`` or ``pool.py`` lays them out.
 """
 
 from dataclasses import replace
@@ -8,25 +8,34 @@ from dataclasses import replace
 import click
 
 from carp_common.output import write_document
+from carp_operator.api.pool import CarpPool
 from carp_operator.cli.arguments import complete_groups
 from carp_operator.cli.evaluation import evaluate
-from carp_operator.cli.lookup import GROUP_HELP, find_group, only_group, select_groups
+from carp_operator.cli.lookup import (
+    GROUP_HELP,
+    UnknownName,
+    find_group,
+    find_pool,
+    only_group,
+    select_groups,
+)
 from carp_operator.cli.node_findings import warning_findings
 from carp_operator.cli.rotation_progress import read_rotation
 from carp_operator.cli.session import DONE, Session, cluster_options, output_option
+from carp_operator.cli.snapshot import Snapshot
 from carp_operator.cli.static_answers import StaticPods
-from carp_operator.cli.static_groups import STATIC_PREFIX
 from carp_operator.cli.terminal import Screen
 
 from .detail import Detail, render_detail
 from .documents import as_text, egress_documents, event_documents, group_document, spread_documents
 from .egress import find_egress
+from .pool import find_pool_detail, pool_document, render_pool
 
 _HELP = f"""Shows everything about a group: its members in the order in which they take over, each
 node's share of a spread address and its ports for egress, the conditions with their messages, the
 progress of a key rotation, the last Events, and a command that shows its adverts on the network.
 
-{GROUP_HELP}
+{GROUP_HELP} The name of a CarpPool shows that pool, with its Services.
 
 \b
 examples:
@@ -34,10 +43,11 @@ examples:
   kubectl carp describe intranet -o yaml
   kubectl carp describe 192.0.2.10
   kubectl carp describe default/web
+  kubectl carp describe carppool/lan
 """
 
 
-@click.command("describe", help=_HELP, short_help="show everything about one group")
+@click.command("describe", help=_HELP, short_help="show everything about one group or pool")
 @click.argument("group", metavar="GROUP", shell_complete=complete_groups)
 @output_option("table", "json", "yaml")
 @cluster_options()
@@ -45,16 +55,16 @@ examples:
 def command(session: Session, group: str, output: str) -> int:
     """Run ``kubectl carp describe``, and return the exit code."""
     cluster = session.cluster
-    if cluster.static_pods():
-        snapshot, names = select_groups(cluster.snapshot(), [group], StaticPods(session))
-        name = only_group(group, names)
-    else:
-        name = find_group(cluster, group)
-        snapshot = cluster.snapshot()
-    events = [] if name.startswith(STATIC_PREFIX) else cluster.events(name)
+    try:
+        snapshot, name = _find(session, group)
+    except UnknownName:
+        if pool := find_pool(group, cluster.pools(optional=True)):
+            return _describe_pool(session, pool, output)
+        raise
     now = session.cluster_time()
     status = evaluate(snapshot, now, [name])
     (described,) = status.groups
+    events = [] if described.is_static else cluster.events(name, described.uid)
     findings = (
         *status.group_findings[name],
         *status.write_findings,
@@ -88,4 +98,24 @@ def command(session: Session, group: str, output: str) -> int:
         egress=egress,
     )
     Screen().show(*render_detail(detail, now))
+    return DONE
+
+
+def _find(session: Session, word: str) -> tuple[Snapshot, str]:
+    """Return a snapshot, and the name of the group that ``word`` refers to."""
+    cluster = session.cluster
+    if cluster.static_pods():
+        snapshot, names = select_groups(cluster.snapshot(), [word], StaticPods(session))
+        return snapshot, only_group(word, names)
+    name = find_group(cluster, word)
+    return cluster.snapshot(), name
+
+
+def _describe_pool(session: Session, pool: CarpPool, output: str) -> int:
+    snapshot = session.cluster.snapshot()
+    detail = find_pool_detail(pool, snapshot, evaluate(snapshot, session.cluster_time()))
+    if output == "table":
+        Screen().show(*render_pool(detail))
+    else:
+        write_document(as_text(pool_document(detail), output))
     return DONE

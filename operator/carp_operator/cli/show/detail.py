@@ -125,8 +125,7 @@ def _summary(detail: Detail, now: float) -> Iterator[tuple[str, str]]:
     yield "Master", _describe_master(group, now)
     yield "Successor", group.successor or "nobody: no other member could take over"
     yield "Mode", f"{group.mode.value}, an advert every {group.interval}, {_describe_peers(group)}"
-    virtual = f"00:00:5e:00:01:{group.vhid:02x}" if group.vhid else "virtual"
-    yield "MAC", _MAC_TEXTS[group.mac_address].format(virtual)
+    yield "MAC", _describe_mac(group)
     if group.preempts:
         preemption = "a better member takes the addresses back"
     elif group.pool:
@@ -147,7 +146,17 @@ def _describe_master(group: GroupSnapshot, now: float) -> str:
         return "no node has the addresses"
     where = f" on {group.interface}" if group.interface else ""
     since = f", for {age(group.since, now)} (since {group.since})" if group.since else ""
-    return f"{group.master}{where}{since}"
+    doubt = f" ({group.master_doubt})" if group.master_doubt else ""
+    return f"{group.master}{doubt}{where}{since}"
+
+
+def _describe_mac(group: GroupSnapshot) -> str:
+    virtual = f"00:00:5e:00:01:{group.vhid:02x}" if group.vhid else "virtual"
+    master = group.member(group.master)
+    if group.mac_address is not MacAddress.AUTO or master is None:
+        return _MAC_TEXTS[group.mac_address].format(virtual)
+    chosen = MacAddress.INTERFACE if master.interface_mac else MacAddress.VIRTUAL
+    return f"{_MAC_TEXTS[chosen].format(virtual)} (chosen by {master.node})"
 
 
 def _describe_peers(group: GroupSnapshot) -> str:
@@ -182,12 +191,7 @@ def _member_row(member: MemberSnapshot, detail: Detail, now: float) -> list[obje
         flags.append("maintenance")
     if node and node.cordoned:
         flags.append("cordoned")
-    cause = member.reason
-    if member.state == "Master" and cause == "nobody-there":
-        cause = "it was the first to start"
-    elif member.state == "Master" and cause:
-        cause = f"took over: {describe_cause(cause)}"
-    why = "; ".join(filter(None, (cause, member.message, ", ".join(flags))))
+    why = "; ".join(filter(None, (_describe_reason(member), member.message, ", ".join(flags))))
     return [
         f"  {member.node}",
         styled(member.state, style if member.ready else "yellow"),
@@ -197,6 +201,17 @@ def _member_row(member: MemberSnapshot, detail: Detail, now: float) -> list[obje
         member.interface,
         styled(why, "" if member.ready else "yellow"),
     ]
+
+
+def _describe_reason(member: MemberSnapshot) -> str:
+    """Say why a member is in its state. If it is not ready, its message says more."""
+    if not member.reason or (member.message and not member.ready):
+        return ""
+    if member.state != "Master":
+        return describe_cause(member.reason)
+    if member.reason == "nobody-there":
+        return "it was the first to start"
+    return f"took over: {describe_cause(member.reason)}"
 
 
 def _share_sections(spread: Mapping[str, SpreadStatus]) -> Iterator[RenderableType]:
@@ -220,7 +235,7 @@ def _share_sections(spread: Mapping[str, SpreadStatus]) -> Iterator[RenderableTy
                 for share in status.shares
             )
             yield wrapping_table(("  NODE", "SHARE", "WHY NONE"), cells)
-        else:
+        if alone or not status.shares:
             yield Text(clean(f"  {status.message}"))
 
 

@@ -44,24 +44,24 @@ def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:
             for name, node in sorted((snapshot.nodes or {}).items())
         ],
         "services": [
-            {"name": name, "findings": _findings(findings)}
+            {"name": name, "findings": finding_documents(findings)}
             for name, findings in verdict.service_findings.items()
         ],
         "pools": [
-            {"name": name, "findings": _findings(findings)}
+            {"name": name, "findings": finding_documents(findings)}
             for name, findings in verdict.pool_findings.items()
         ],
         "pods": [
-            {"name": name, "findings": _findings(findings)}
+            {"name": name, "findings": finding_documents(findings)}
             for name, findings in verdict.pod_findings.items()
         ],
-        "operator": {"findings": _findings(verdict.operator_findings)},
+        "operator": {"findings": finding_documents(verdict.operator_findings)},
         "protections": _protections(
             find_protections(snapshot, has_operator=not verdict.operator_findings)
         ),
     }
     if verdict.write_findings:
-        document["apiServer"] = {"findings": _findings(verdict.write_findings)}
+        document["apiServer"] = {"findings": finding_documents(verdict.write_findings)}
     if control_plane := snapshot.control_plane:
         static_pods = {"staticPods": dict(control_plane.static_pods)}
         document["controlPlane"] = control_plane.endpoint._asdict() | static_pods
@@ -123,7 +123,12 @@ def group_document(
     if services:
         document["services"] = dict(services)
     if group.master:
-        master = {"node": group.master, "since": group.since, "interface": group.interface}
+        master = {
+            "node": group.master,
+            "since": group.since,
+            "interface": group.interface,
+            "doubt": group.master_doubt,
+        }
         document["master"] = {key: value for key, value in master.items() if value}
     if group.successor:
         document["successor"] = group.successor
@@ -132,7 +137,7 @@ def group_document(
         "memberCount": group.member_count,
         "readyCount": group.ready_count,
         "members": [_member(member) for member in group.members],
-        "findings": _findings(all_findings),
+        "findings": finding_documents(all_findings),
     }
     _add_old_fields(document)
     return document
@@ -221,11 +226,12 @@ def _node(node: Node, findings: Iterable[Finding]) -> Json:
         "ready": node.ready,
         "cordoned": node.cordoned,
         "maintenance": node.maintenance,
-        "findings": _findings(findings),
+        "findings": finding_documents(findings),
     }
 
 
-def _findings(findings: Iterable[Finding]) -> list[Json]:
+def finding_documents(findings: Iterable[Finding]) -> list[Json]:
+    """Build a document for each finding."""
     return [
         {"level": _LEVELS[finding.level], "word": str(finding.word), "sentence": finding.sentence}
         for finding in findings

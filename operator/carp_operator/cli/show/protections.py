@@ -39,9 +39,17 @@ _HEADINGS = {
     State.NOT_PROTECTED: "not protected",
     State.UNKNOWN: "unknown",
 }
-_BEHIND_INGRESS = "pods behind an ingress controller"
+_BEHIND_INGRESS = "clients of an ingress controller when a node dies"
 _IF_CLUSTER_IPS = "protected if it connects to ClusterIPs"
 _MARKS_ARE_OFF = "detour.markPods is off"
+_SKIP_REASONS: dict[str, str] = {
+    SkipReason.SESSION_AFFINITY: "it has session affinity",
+    SkipReason.UNKNOWN_ZONE: "the zone of the node is unknown",
+    SkipReason.PROTOCOL: "its protocol is not supported",
+    SkipReason.SHARED_PORT: "another Service has the same address and port",
+    SkipReason.TOO_LARGE: "it has too many endpoints",
+    SkipReason.NO_OTHER_POD: "it has no pod on a node that answers",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,12 +99,12 @@ class Protections:
 
     def _summary(self, shown: Iterable[State]) -> str:
         named = {
-            "new connections": self.new_connections,
-            "open connections": self.open_connections,
-            "waiting clients": self.waiting_clients,
+            "new connections when a node dies": self.new_connections,
+            "open connections in a handover": self.open_connections,
+            "waiting clients in a failover": self.waiting_clients,
         }
         if self.has_ingress and self.behind_ingress.reason == _IF_CLUSTER_IPS:
-            named[f"{_BEHIND_INGRESS} that connects to ClusterIPs"] = Protection(State.PROTECTED)
+            named[_BEHIND_INGRESS] = Protection(State.PROTECTED, "if it connects to ClusterIPs")
         elif self.has_ingress:
             named[_BEHIND_INGRESS] = self.behind_ingress
         by_state: dict[State, list[str]] = {state: [] for state in State}
@@ -247,7 +255,7 @@ def _evaluate_steering(detours: Mapping[str, DetourReport]) -> Protection:
     if off := _describe_off(detours):
         return Protection(State.NOT_PROTECTED, off)
     skipped = {
-        f"{service}: {reason}"
+        f"{service}: {_SKIP_REASONS.get(reason, reason)}"
         for detour in detours.values()
         for service, reason in detour.skipped.items()
         if reason != SkipReason.POLICY_LOCAL

@@ -37,18 +37,19 @@ That limits the load that ``--watch`` puts on the API server of a large cluster.
 """
 _SHOWN_CHANGES = 6
 
-_HELP = f"""Shows all groups, or those that you name: which node has the addresses, since when,
-which node would take over, and what is wrong. Groups that need attention come first, and a message
-says what to do. Nodes are listed only if there is something to report about them.
+_HELP = f"""Shows all groups, or those that you name. The first line says whether their addresses
+are served. The table says which node has them, since when, and which node would take over. Each
+problem follows once, with what to do. Nodes are listed only if there is something to report.
 
-The information comes from the API server. If the nodes and the operator's status disagree about the
-master for 10 s, or that master is silent, the nodes' reports are shown, and the output says so. In
-a cluster with Services, the last line says which connections are protected when a node dies or an
-address moves. The static pods of a control plane are asked with `kubectl exec`, and their group
-appears as static/NAME.
+The information comes from the API server. The master is the one in the operator's status. The
+nodes' reports replace it at once if that master or the operator may be dead, and otherwise after
+10 s of disagreement. The last lines show the version, whether the operator and the agents run, and
+which connections are protected. The static pods of a control plane are asked with `kubectl exec`,
+and their group appears as static/NAME.
 
 \b
 columns:
+  MASTER     (silent) if it answers no ping, and (unconfirmed) if no current report shows it
   SUCCESSOR  the node that takes over if the master fails now
   MEMBERS    how many members could have the addresses, and how many there are
   SERVICES   Services of type LoadBalancer that use the addresses, if there are any

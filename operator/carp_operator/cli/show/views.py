@@ -13,10 +13,12 @@ from rich.text import Text
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import ConditionType, SpreadReason
 from carp_operator.cli.findings import ClusterStatus, Finding, Level, worst
+from carp_operator.cli.lost_nodes import silent_states
 from carp_operator.cli.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.terminal import CompactTable, compact_table, message_table, styled
 from carp_operator.cli.text import age, clean, listed
 
+from .installation import installation_line
 from .protections import find_protections
 
 LEVEL_STYLES = {Level.NOTE: "", Level.LOOK: "yellow", Level.DOWN: "bold red"}
@@ -38,19 +40,18 @@ def render_status(
 
     ``verdict`` is the evaluation of ``snapshot``.
     """
-    output: list[RenderableType] = [
-        Text(clean(verdict.headline), style=LEVEL_STYLES[verdict.level] or "green")
-    ]
+    style = LEVEL_STYLES[verdict.level] or ("yellow" if verdict.answer.faults else "green")
+    output: list[RenderableType] = [Text(clean(verdict.headline), style=style)]
     if verdict.groups:
         output += [Text(), _group_table(verdict, snapshot, now, wide=wide)]
     elif not snapshot.groups and not snapshot.pools:
         output += [Text(), Text(_HOW_TO_BEGIN)]
-    messages = _merge(_messages(verdict))
+    messages = _merge(_messages(verdict.without_repeats()))
     if messages:
         output += [Text(), message_table(messages)]
     if verdict.node_findings:
         output += [Text(), *_node_section(verdict, snapshot)]
-    return output + _footer(verdict, snapshot)
+    return output + _footer(verdict, snapshot, now)
 
 
 def render_outdated(status: ClusterStatus, headline: str) -> list[RenderableType]:
@@ -66,6 +67,11 @@ def render_outdated(status: ClusterStatus, headline: str) -> list[RenderableType
 def addresses(group: GroupSnapshot, *, wide: bool = False) -> str:
     """Format the addresses of a group. Unless ``wide``, several appear as ``192.0.2.1 +2``."""
     return _shorten(group.addresses, wide=wide)
+
+
+def master_cell(group: GroupSnapshot) -> str:
+    """Format the master, with a mark if it may be none. A space would shift the other columns."""
+    return f"{group.master}({group.master_doubt})" if group.master_doubt else group.master
 
 
 def _shorten(items: Sequence[str], *, wide: bool) -> str:
@@ -115,12 +121,13 @@ def _group_row(
     group: GroupSnapshot, findings: tuple[Finding, ...], now: float, *, wide: bool
 ) -> list[object]:
     level = worst(findings)
-    master_style = "green" if group.master and level < Level.DOWN else LEVEL_STYLES[level]
+    is_sound = group.master and not group.master_doubt and level < Level.DOWN
+    master_style = "green" if is_sound else LEVEL_STYLES[level]
     row: list[object] = [
         styled(group.name, LEVEL_STYLES[level]),
         group.vhid,
         addresses(group, wide=wide),
-        _UNKNOWN if group.is_unseen else styled(group.master, master_style),
+        _UNKNOWN if group.is_unseen else styled(master_cell(group), master_style),
         age(group.since if group.master else _down_since(group), now),
         _UNKNOWN if group.is_unseen else group.successor,
         f"{group.ready_count}/{group.member_count}",
@@ -155,7 +162,7 @@ def _messages(status: ClusterStatus) -> Iterator[tuple[str, str, str]]:
 def _merge(messages: Iterable[tuple[str, str, str]]) -> list[tuple[str, str, str]]:
     """Show a message once if one fault has given it to several groups, Services or nodes."""
     labels: dict[tuple[str, str], list[str]] = {}
-    for label, message, style in messages:
+    for label, message, style in dict.fromkeys(messages):
         labels.setdefault((message, style), []).append(label)
     return [
         (first, f"{message} (also {listed(others)})" if others else message, style)
@@ -167,18 +174,18 @@ def _node_section(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableT
     """Return a table of the nodes with findings, and the messages of those findings."""
     rows: list[tuple[object, ...]] = []
     messages: list[tuple[str, str, str]] = []
-    # The nodes that do not answer pings, each as "Silent" or "Dead".
-    silent = snapshot.silent_hosts()
+    silent = silent_states(snapshot)
+    shown = status.without_repeats().node_findings
     for name, findings in status.node_findings.items():
         state = _node_state((snapshot.nodes or {})[name], snapshot.carp_nodes.get(name))
         if name in silent:
-            state += f",{silent[name]}"
+            state = f"{silent[name].replace('Dead', 'Down')} (Kubernetes: {state})"
         groups = ",".join(group.name for group in status.groups if group.master == name)
         codes = ",".join(dict.fromkeys(finding.word for finding in findings))
         rows.append((styled(name, LEVEL_STYLES[worst(findings)]), state, groups, codes))
         messages += [
             (name, finding.sentence, LEVEL_STYLES[finding.level])
-            for finding in findings
+            for finding in shown[name]
             if finding.word not in ("Maintenance", "Cordoned")  # The code in the table says it all.
         ]
     table = compact_table(_NODE_HEADERS, rows)
@@ -195,9 +202,9 @@ def _node_state(node: Node, carp_node: CarpNode | None) -> str:
     return ",".join(states)
 
 
-def _footer(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableType]:
+def _footer(status: ClusterStatus, snapshot: Snapshot, now: float) -> list[RenderableType]:
     """Return the dimmed lines at the bottom, with hints and background information."""
-    lines = []
+    lines = [installation_line(snapshot, now)] if snapshot.has_chart else []
     if needing_attention := status.wrong_groups:
         lines.append(f"`kubectl carp describe {needing_attention[0]}` says more")
     if status.unreported:
@@ -236,6 +243,8 @@ def group_line(group: GroupSnapshot, findings: Iterable[Finding]) -> str:
 
 
 def _master_name(group: GroupSnapshot, none: str) -> str:
+    if group.master_doubt:
+        return f"{group.master} ({group.master_doubt})"
     return "an unknown node" if group.is_unseen else group.master or none
 
 
@@ -249,8 +258,8 @@ def differences(before: ClusterStatus, now: ClusterStatus) -> list[str]:
         if previous is None:
             lines.append(f"{group.name}: new; {group_line(group, findings).partition(': ')[2]}")
             continue
-        if group.master != previous.master:
-            was = f" (was {previous.master})" if previous.master else ""
+        if (group.master, group.master_doubt) != (previous.master, previous.master_doubt):
+            was = f" (was {previous.master})" if previous.master not in ("", group.master) else ""
             master = _master_name(group, "nobody")
             lines.append(f"{group.name}: {master} has {addresses(group)}{was}")
         lines += _finding_changes(group.name, before.group_findings[group.name], findings)

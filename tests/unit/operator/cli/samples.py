@@ -53,3 +53,14 @@ def control_plane(server, addresses, *static_nodes):
         body["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = ""
         api.put(body)
     return api
+
+
+def workload(kind, component, *, wanted, made, ready, namespace="kubecarp-system"):
+    labels = {"app.kubernetes.io/part-of": "kubecarp", "app.kubernetes.io/component": component}
+    body = {"kind": kind, "metadata": {"name": f"kubecarp-{component}", "namespace": namespace, "labels": labels}}
+    if kind == "Deployment":
+        return body | {"spec": {"replicas": wanted}, "status": {"replicas": made, "readyReplicas": ready}}
+    return body | {
+        "spec": {},
+        "status": {"desiredNumberScheduled": wanted, "currentNumberScheduled": made, "numberReady": ready},
+    }

@@ -32,8 +32,8 @@ def test_an_avoided_member_is_neither_successor_nor_a_second_master(state):
     code, shown, _ = run(api, "status", "--check")
     assert code == 1
     assert re.search(r"node-a +1h +node-c +2/3 +Avoided\n", shown)
-    assert re.search(rf"node-b +Ready,{state} +- +Avoided\n", shown)
-    assert ("its clients are reset as resetAfter says" in shown) is (state == "Dead")
+    assert re.search(rf"node-b +{state.replace('Dead', 'Down')} \(Kubernetes: Ready\) +- +Avoided\n", shown)
+    assert ("those that depended on it may have been reset" in shown) is (state == "Dead")
     text = run(api, "describe", "web")[1]
     assert "Successor:     node-c\n" in text
     assert "(2 of 3 could have the addresses)" in text
@@ -111,7 +111,7 @@ def test_all_commands_say_before_a_move_that_it_would_reset_connections():
     api = cluster(group("web", *members()), body)
     code, shown, _ = run(api, "status", "--check")
     assert code == 0, "no client waits"
-    assert "1 group, a handover would reset open connections" in shown
+    assert "web has a master; a handover would reset open connections" in shown
     assert warning in shown
     assert f"note: node-b: {warning}" in run(api, "drain", "--simulate", "node-a")[2]
     assert f"note: node-b: {warning}" in run(api, "handover", "web", "--no-wait")[2]

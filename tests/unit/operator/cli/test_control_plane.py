@@ -137,7 +137,7 @@ def test_what_exec_cannot_see_is_said_and_fails_only_with_an_unready_pod(monkeyp
         code, text = words(api, *command)
         assert (code, "not seen on cp-1 and cp-2: the master and the faults" in text, cause in text) == (0, True, True)
     text = words(api, "status")[1]
-    assert text.startswith("1 group, the static pods were not checked")
+    assert text.startswith("it is unknown whether static/control-plane is served; the static pods were not checked")
     assert f"{ADDRESS} unknown - unknown 2/2" in text
     api.put(samples.static_pod("cp-2", ready=False))
     code, text = words(api, "status", "--check")

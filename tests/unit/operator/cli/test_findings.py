@@ -15,7 +15,8 @@ from carp_operator.cli.snapshot import EventSnapshot, OperatorLease, Snapshot, r
 from carp_operator.cli.stuck_pods import PodProblem, Workload
 from unit.operator.fake_cluster import NODES, NOW, ago, carp_node, entry, group, members, node, report, service
 
-WELL, GROUP, NODE = "1 group, all is well", "1 group, it needs attention", "1 group, 1 node in trouble"
+SERVED, DOWN, UNKNOWN = "web has a master", "web is not served", "it is unknown whether web is served"
+WELL, GROUP, NODE = f"{SERVED}; all is well", f"{SERVED}; web needs attention", f"{SERVED}; node-a needs attention"
 CHECK_HOST = "check the host and its network"
 
 
@@ -67,26 +68,34 @@ def with_condition(body, kind, reason):
 
 
 @pytest.mark.parametrize(
-    "conditions, findings",
+    "conditions, headline, findings",
     [
-        ("Accepted False Invalid, Programmed False NotAccepted", ["LOOK Invalid: Accepted"]),
-        ("Accepted False Invalid, Ready False NoMaster", ["DOWN NoMaster: Ready", "LOOK Invalid: Accepted"]),
-        ("SplitBrain True SeveralMasters, Ready False SeveralMasters", ["DOWN SplitBrain: SplitBrain"]),
-        ("Ready Unknown NoReadyNode", ["LOOK NoReadyNode: Ready"]),
-        ("Ready False NoMaster, Unserved True NoMaster", ["DOWN NoMaster: Ready"]),
-        ("Unserved True NoLocalPod", ["DOWN NoLocalPod: Unserved"]),
-        ("Programmed False Refused", ["LOOK Refused: Programmed"]),
-        ("Programmed False Pending, Degraded True NoBackup", ["LOOK NoBackup: Degraded", "NOTE Pending: Programmed"]),
+        ("Accepted False Invalid, Programmed False NotAccepted", GROUP, ["LOOK Invalid: Accepted"]),
+        ("Accepted False Invalid, Ready False NoMaster", DOWN, ["DOWN NoMaster: Ready", "LOOK Invalid: Accepted"]),
+        (
+            "SplitBrain True SeveralMasters, Ready False SeveralMasters",
+            "web has several masters, so clients may fail",
+            ["DOWN SplitBrain: SplitBrain"],
+        ),
+        ("Ready Unknown NoReadyNode", UNKNOWN, ["LOOK NoReadyNode: Ready"]),
+        ("Ready False NoMaster, Unserved True NoMaster", DOWN, ["DOWN NoMaster: Ready"]),
+        ("Unserved True NoLocalPod", DOWN, ["DOWN NoLocalPod: Unserved"]),
+        ("Programmed False Refused", GROUP, ["LOOK Refused: Programmed"]),
+        (
+            "Programmed False Pending, Degraded True NoBackup",
+            GROUP,
+            ["LOOK NoBackup: Degraded", "NOTE Pending: Programmed"],
+        ),
     ],
 )
-def test_each_cause_in_the_conditions_gives_one_finding(conditions, findings):
+def test_each_cause_in_the_conditions_gives_one_finding(conditions, headline, findings):
     given = {kind: (status, reason, kind) for kind, status, reason in map(str.split, conditions.split(","))}
-    assert said(web(conditions=given)) == [GROUP, *(f"web {one}" for one in findings)]
+    assert said(web(conditions=given)) == [headline, *(f"web {one}" for one in findings)]
 
 
 def test_a_refused_group_that_runs_nowhere_is_down():
     conditions = {"Accepted": ("False", "Invalid", "why"), "Programmed": ("False", "NotAccepted", "")}
-    assert said(group("web", conditions=conditions)) == [GROUP, "web DOWN Invalid: why"]
+    assert said(group("web", conditions=conditions)) == [DOWN, "web DOWN Invalid: why"]
 
 
 def test_groups_that_the_operator_has_not_seen_are_sorted_by_urgency():
@@ -94,7 +103,7 @@ def test_groups_that_the_operator_has_not_seen_are_sorted_by_urgency():
     status = evaluate(snapshot(*bodies), NOW)
     assert [one.name for one in status.groups] == ["zoo", "web", "app"]
     assert lines(status) == [
-        "3 groups, 2 need attention",
+        "zoo is not served; the other 2 groups have a master; web needs attention",
         "web LOOK NotSeen: the operator has not looked at its newest version yet; does it run?",
         "zoo DOWN NotSeen: the operator has not looked at it yet; does it run?",
     ]
@@ -125,7 +134,7 @@ def test_a_group_without_a_ready_node_is_down_whatever_its_status_says():
     remedy = "check that it has power, that its kubelet runs, and that it reaches the API server"
     effect = "so its addresses are probably offline; node-a had them last"
     assert lines(status) == [
-        f"{GROUP}, 3 nodes in trouble",
+        f"3 nodes are not ready; {UNKNOWN}",
         *(f"{name} LOOK NotReady: {cause}; {remedy}" for name in NODES),
         f"web DOWN NoReadyNode: Kubernetes calls none of its nodes ready, {effect}",
     ]
@@ -137,7 +146,7 @@ def test_a_group_without_a_ready_node_is_down_whatever_its_status_says():
     "state, off, avoids, resets",
     [
         ("Silent", "", ", so new connections avoid its pods", ""),
-        ("Dead", "", ", so new connections avoid its pods", ", and its clients are reset as resetAfter says"),
+        ("Dead", "", ", so new connections avoid its pods", ", and those that depended on it may have been reset"),
         ("Dead", "no kube-proxy", "", ""),
     ],
 )
@@ -152,26 +161,26 @@ def test_a_host_that_does_not_answer_is_no_ready_member(state, off, avoids, rese
     ]
     (shown,) = status.groups
     member = shown.member("node-b")
-    assert (member.state, member.since, member.message) == (state, "", f"it does not answer pings{resets}")
+    assert (member.state, member.since, member.message) == (state, "", "it does not answer pings")
     assert (shown.ready_count, shown.successor) == (2, "node-c")
 
 
 def test_a_drained_host_that_does_not_answer_concerns_only_a_group_without_another_backup():
     drained = node("node-b", maintenance=True)
-    assert said(drained, avoiding("Dead", "node-b"))[0] == NODE
+    assert said(drained, avoiding("Dead", "node-b"))[0] == f"node-b is down for 5s; {SERVED}"
     both = said(drained, avoiding("Dead", "node-b", "node-c"))
     assert f"web LOOK Avoided: node-b and node-c do not answer pings; {CHECK_HOST}" in both
 
 
 OF_A_NODE = {
     "LOOK SidecarNotRunning: the sidecar does not run; look at the node's pod": (
-        NODE,
+        f"{UNKNOWN}; kubecarp does not run on node-a",
         carp_node("node-a", running=False),
     ),
     "LOOK OutdatedView: its view of the Services is old, because it lags": (NODE, reporting(outdatedView="it lags")),
     "LOOK Problem: full disk": (NODE, reporting(problems=["full disk"])),
     "LOOK NotReporting: no agent has reported, but 1 group should run; look at the node's pod": (
-        NODE,
+        f"{UNKNOWN}; node-a needs attention",
         carp_node("node-a", entries=(entry("web"),), reported=False),
     ),
     "NOTE Maintenance: it takes no addresses while another member can": (WELL, node("node-a", maintenance=True)),
@@ -180,13 +189,13 @@ OF_A_NODE = {
         node("node-a", cordoned=True),
     ),
     "LOOK OutdatedProxy: why": (NODE, reporting(detour={"outdatedProxy": "why"})),
-    "NOTE DetourProblem: why": ("1 group, the detour has a problem", reporting(detour={"problems": ["why"]})),
+    "NOTE DetourProblem: why": (f"{SERVED}; the detour has a problem", reporting(detour={"problems": ["why"]})),
     "NOTE Warning: why (affects 10.0.0.5 of web)": (
-        "1 group, a node has a warning",
+        f"{SERVED}; a node has a warning",
         carp_node("node-a", report("web", warnings=["why"])),
     ),
     "NOTE ClientsWouldHang: waiting clients could hang after a failover: why (affects 10.0.0.5 of web)": (
-        "1 group, waiting clients could hang after a failover",
+        f"{SERVED}; waiting clients could hang after a failover",
         carp_node("node-a", report("web", clientList={"state": "Failing", "reason": "why"})),
     ),
 }
@@ -233,13 +242,13 @@ def test_one_cause_on_several_nodes_or_services_is_named_once():
     reasons = {"one": "Filtered", "two": "Filtered", "harmless": "OneNode"}
     services = [with_condition(service(name, "10.0.0.5"), "kubecarp.io/Spread", why) for name, why in reasons.items()]
     assert said(*off, *services) == [
-        "1 group, 2 Services are not spread",
+        f"{SERVED}; 2 Services are not spread",
         "node-a NOTE DetourOff: x (also on node-b)",
         "node-c NOTE DetourOff: y",
         "default/one NOTE NotSpread: one node serves it alone: why (also default/two)",
     ]
     assert said(services[0]) == [
-        "1 group, 1 Service is not spread",
+        f"{SERVED}; 1 Service is not spread",
         "default/one NOTE NotSpread: one node serves it alone: why",
     ]
 
@@ -247,8 +256,8 @@ def test_one_cause_on_several_nodes_or_services_is_named_once():
 @pytest.mark.parametrize(
     "names, headline",
     [
-        ("a", "1 group, 1 Service waits for an address, 1 Service needs attention"),
-        ("ab", "1 group, 2 Services wait for an address, 2 Services need attention"),
+        ("a", f"default/a has no address; {SERVED}; default/aa needs attention"),
+        ("ab", f"default/a and default/b have no address; {SERVED}; default/aa and default/bb need attention"),
     ],
 )
 def test_services_that_do_not_get_what_they_ask_for_are_counted(names, headline):
@@ -281,7 +290,7 @@ def test_a_pool_that_does_not_serve_is_named_unless_a_group_was_asked_for(reason
     }
     if reason:
         with_condition(pool, "Ready", reason)
-    assert said(pool) == ["1 group, 1 pool in trouble", f"pool lan {finding}"]
+    assert said(pool) == [f"{SERVED}; pool lan needs attention", f"pool lan {finding}"]
     assert said(pool, names=["web"]) == [WELL]
 
 
@@ -296,7 +305,7 @@ def test_the_operator_is_silent_after_twenty_seconds_and_gone_after_ten():
     assert after(10, uninstalled=True) == [f"operator LOOK Uninstalled: it is gone with the agents, {remedy}"]
 
 
-@pytest.mark.parametrize("ready, headline, level", [(0, ", pods of kubecarp do not start", "LOOK"), (1, "", "NOTE")])
+@pytest.mark.parametrize("ready, headline, level", [(0, "; pods of kubecarp do not start", "LOOK"), (1, "", "NOTE")])
 def test_pods_that_do_not_start_need_attention_if_none_is_ready(ready, headline, level):
     workload = Workload(name="agent", namespace="carp", component="agent", wanted=3, made=3, ready=ready)
     problems = tuple(PodProblem(workload, word, "why") for word in "AB")
@@ -326,6 +335,6 @@ def test_a_pod_that_is_replaced_gives_notes_and_one_whose_agent_stays_unready_a_
     ]
     fault = "its agent is not ready: it does not reach the API server, or its pod fails"
     assert said(node_pods={"node-b": NodePod("pod", "carp", agent_overdue_at=0)}) == [
-        NODE,
+        f"{SERVED}; node-b needs attention",
         f"node-b LOOK NotReporting: {fault}; `kubectl -n carp logs pod -c agent` says why",
     ]

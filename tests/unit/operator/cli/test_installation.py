@@ -5,21 +5,11 @@ import json
 import pytest
 
 from carp_operator.kube import paths
+from unit.operator.cli.samples import workload
 from unit.operator.fake_cluster import NODES, FakeApi, ago, group, lease, members, node, run
 
 NAMESPACE = "kubecarp-system"
 IMAGE = "registry.example.com/kubecarp:0.3.0"
-
-
-def workload(kind, component, *, wanted, made, ready, namespace=NAMESPACE):
-    labels = {"app.kubernetes.io/part-of": "kubecarp", "app.kubernetes.io/component": component}
-    body = {"kind": kind, "metadata": {"name": f"kubecarp-{component}", "namespace": namespace, "labels": labels}}
-    if kind == "Deployment":
-        return body | {"spec": {"replicas": wanted}, "status": {"replicas": made, "readyReplicas": ready}}
-    return body | {
-        "spec": {},
-        "status": {"desiredNumberScheduled": wanted, "currentNumberScheduled": made, "numberReady": ready},
-    }
 
 
 def agents(*, made=3, ready=0):
@@ -80,7 +70,7 @@ def test_pods_that_pod_security_refuses_lead_to_the_label():
     )
     code, text = said(api, "status", "--check")
     assert code == 1
-    assert text.startswith("no CarpGroups, pods of kubecarp do not start")
+    assert text.startswith("no CarpGroups; pods of kubecarp do not start")
     assert f"kubectl label --overwrite namespace {NAMESPACE} pod-security.kubernetes.io/enforce=privileged" in text
     (found,) = json.loads(run(api, "status", "-o", "json")[1])["pods"]
     assert (found["name"], found["findings"][0]["word"]) == ("kubecarp-agent", "FailedCreate")
@@ -115,7 +105,7 @@ def test_one_pod_beside_ready_ones_is_a_note():
 
 def test_pods_that_are_starting_are_no_fault():
     assert said(FakeApi(agents(), pod("node-a", "ContainerCreating")), "status", "--check") == said(
-        FakeApi(), "status", "--check"
+        FakeApi(agents()), "status", "--check"
     )
 
 
@@ -123,7 +113,9 @@ def test_pods_that_are_starting_are_no_fault():
 def test_a_user_who_may_not_see_the_pods_gets_the_rest(path):
     api = FakeApi(agents(), pod("node-a", "ErrImagePull"))
     api.forbidden |= {path, paths.deployments()}
-    assert said(api, "status", "--check") == said(FakeApi(), "status", "--check")
+    without_pods = FakeApi(agents()) if path == paths.pods(NAMESPACE) else FakeApi()
+    assert said(api, "status", "--check") == said(without_pods, "status", "--check")
+    assert said(api, "status", "--check")[0] == 0
 
 
 def test_an_installation_in_another_namespace_is_found():
@@ -131,7 +123,7 @@ def test_an_installation_in_another_namespace_is_found():
     silent["metadata"]["namespace"] = "lb"
     operator = workload("Deployment", "operator", wanted=2, made=2, ready=2, namespace="lb")
     api = FakeApi(group("web", *members()), *map(node, NODES), operator, silent)
-    assert said(api, "status")[1].startswith("1 group, the operator is silent")
+    assert said(api, "status")[1].startswith("it is unknown whether web is served; the operator is silent")
 
 
 def uninstalled(*more):
@@ -149,7 +141,7 @@ def uninstalled(*more):
 def test_groups_that_have_outlived_the_installation_are_not_well(api):
     code, text = said(api, "status", "--check")
     assert code == 1
-    assert text.startswith("1 group, kubecarp is not installed")
+    assert text.startswith("it is unknown whether web is served; kubecarp is not installed")
     assert "install the chart again" in text
 
 
@@ -176,6 +168,6 @@ def test_the_headline_without_groups_names_pools_and_operator():
     pool = {"kind": "CarpPool", "metadata": {"name": "lan"}, "spec": {"addresses": ["192.0.2.1"]}}
     code, text = said(FakeApi(pool, lease(silent_s=600)), "status", "--check")
     assert code == 1
-    assert text.startswith("no CarpGroups, 1 pool in trouble, the operator is silent")
+    assert text.startswith("no CarpGroups; the operator is silent; pool lan needs attention")
     assert "pool lan the operator has not looked at it yet" in text
     assert "create a CarpGroup" not in text, "a user who has a pool has begun"

@@ -2,6 +2,7 @@
 timeout.
 """
 
+import re
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -248,7 +249,7 @@ def test_balance_moves_groups_until_no_node_has_two_more_than_another() -> None:
     api.changed = obey
     code, out, err = run(api, "balance", clock=clock)
     assert (code, len(out.splitlines()), err) == (0, 4, "")
-    assert run(api, "balance") == (0, "the groups are balanced, or cannot move\n", "")
+    assert run(api, "balance") == (0, "the groups are balanced\n", "")
 
 
 def test_moves_can_be_planned_from_an_iterator() -> None:
@@ -261,7 +262,9 @@ def test_balance_sends_no_group_to_a_member_that_is_demoted() -> None:
         group(f"g{number}", *members("node-a", node_b={"demotion": 254}, node_c={"ready": False}))
         for number in range(4)
     ]
-    assert run(FakeApi(*groups), "balance", "--dry-run")[1] == "the groups are balanced, or cannot move\n"
+    assert run(FakeApi(*groups), "balance", "--dry-run")[1] == (
+        "the groups are not balanced, but none can move\ng0, g1, g2 and g3: no healthy member has fewer groups\n"
+    )
 
 
 def synced(name, *its_members, **spec):
@@ -284,7 +287,14 @@ def fixed_groups(count):
 )
 def test_balance_leaves_a_sync_group_alone(others):
     api = FakeApi(synced("inner"), *others)
-    assert run(api, "balance") == (0, "the groups are balanced, or cannot move\n", "")
+    code, out, err = run(api, "balance")
+    assert (code, out.splitlines()[0], err, api.written) == (
+        0,
+        "the groups are not balanced, but none can move",
+        "",
+        [],
+    )
+    assert re.search(r"^inner( and outer)?: its sync group moves only as a whole$", out, re.MULTILINE)
 
 
 def test_balance_moves_a_sync_group_with_one_handover_to_a_common_member():

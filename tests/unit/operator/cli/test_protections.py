@@ -21,14 +21,14 @@ NO_RING = ON | {"problems": [REFUSAL], "handoverWarnings": [REFUSAL]}
 SKIPS = ON | {
     "skippedServices": [{"name": "shop/web", "reason": "TooLarge"}, {"name": "shop/dns", "reason": "PolicyLocal"}]
 }
-BEHIND = "pods behind an ingress controller"
+BEHIND = "clients of an ingress controller when a node dies"
 NO_MARKS = f"{BEHIND} (detour.markPods is off)"
 NO_CLUSTER_IPS = f"{BEHIND} (detour.clusterIPs is off)"
 INGRESS = {"kind": "IngressClass", "metadata": {"name": "traefik"}}
-ALL = "protected: new connections, open connections, waiting clients"
-BOTH_OFF = "new connections (the detour is off), open connections (the detour is off)"
+ALL = "protected: new connections when a node dies, open connections in a handover, waiting clients in a failover"
+BOTH_OFF = "new connections when a node dies (the detour is off), open connections in a handover (the detour is off)"
 BYPASS = "Cilium's Services bypass netfilter"
-ALL_OFF = f"{BOTH_OFF}, waiting clients ({BYPASS})"
+ALL_OFF = f"{BOTH_OFF}, waiting clients in a failover ({BYPASS})"
 MAYBE = "(Cilium may replace kube-proxy)"
 
 
@@ -42,8 +42,15 @@ def shown(api):
         ([ON] * 3, True, f"{ALL}, {BEHIND}"),
         ([ON] * 3, False, f"{ALL}; not protected: {NO_CLUSTER_IPS}"),
         ([ON] * 3, None, f"{ALL}; unknown: {BEHIND} (the operator's Lease is not visible)"),
-        ([ON, ON, SKIPS], False, f"not protected: new connections (those to shop/web: TooLarge), {NO_CLUSTER_IPS}"),
-        ([ON | CLUSTER_IPS] * 3, False, f"{ALL}, {BEHIND} that connects to ClusterIPs"),
+        (
+            [ON, ON, SKIPS],
+            False,
+            (
+                "not protected: new connections when a node dies (those to shop/web: it has too many endpoints), "
+                f"{NO_CLUSTER_IPS}"
+            ),
+        ),
+        ([ON | CLUSTER_IPS] * 3, False, f"{ALL}, {BEHIND} (if it connects to ClusterIPs)"),
         ([ON | CLUSTER_IPS] * 3, True, f"{ALL}, {BEHIND}"),
         ([ON | CLUSTER_IPS, ON, ON], False, f"not protected: {NO_CLUSTER_IPS}"),
         (
@@ -51,7 +58,8 @@ def shown(api):
             False,
             (
                 f"not protected: {NO_MARKS}; "
-                f"unknown: new connections {MAYBE}, open connections {MAYBE}, waiting clients {MAYBE}"
+                f"unknown: new connections when a node dies {MAYBE}, open connections in a handover {MAYBE}, "
+                f"waiting clients in a failover {MAYBE}"
             ),
         ),
         ([CILIUM | CLUSTER_IPS] * 3, False, f"not protected: {ALL_OFF}, {NO_MARKS}"),
@@ -60,7 +68,7 @@ def shown(api):
             False,
             (
                 f"not protected: {BOTH_OFF}, {BEHIND} (the detour is off); "
-                "unknown: waiting clients (no detour has found kube-proxy)"
+                "unknown: waiting clients in a failover (no detour has found kube-proxy)"
             ),
         ),
         ([CILIUM] * 3, False, f"not protected: {ALL_OFF}, {NO_MARKS}"),
@@ -68,8 +76,9 @@ def shown(api):
             [CILIUM] * 3,
             True,
             (
-                f"protected: new connections, {BEHIND}; "
-                f"not protected: open connections (the detour is off), waiting clients ({BYPASS})"
+                f"protected: new connections when a node dies, {BEHIND}; "
+                f"not protected: open connections in a handover (the detour is off), "
+                f"waiting clients in a failover ({BYPASS})"
             ),
         ),
         ([CILIUM, HANGS, HANGS], True, f"not protected: {ALL_OFF}, {BEHIND} (too few nodes look for dead hosts)"),
@@ -77,29 +86,29 @@ def shown(api):
             [ON, ON, HANGS],
             True,
             (
-                f"protected: new connections, waiting clients, {BEHIND}; "
-                "not protected: open connections (the detour is off on node-c)"
+                f"protected: new connections when a node dies, waiting clients in a failover, {BEHIND}; "
+                "not protected: open connections in a handover (the detour is off on node-c)"
             ),
         ),
         (
             [ON, NO_RING, ON],
             False,
             (
-                "protected: new connections, waiting clients; "
-                f"not protected: open connections (see the note of node-b), {NO_CLUSTER_IPS}"
+                "protected: new connections when a node dies, waiting clients in a failover; "
+                f"not protected: open connections in a handover (see the note of node-b), {NO_CLUSTER_IPS}"
             ),
         ),
         (
             [ON, ON, ON | {"problems": ["it failed"]}],
             False,
-            "unknown: new connections (the detour has a problem on node-c)",
+            "unknown: new connections when a node dies (the detour has a problem on node-c)",
         ),
         (
             [ON, ON, ON | {"unknownHosts": ["node-a"]}],
             False,
             (
-                "not protected: new connections (pings of node-c get no answer), "
-                f"open connections (pings of node-c get no answer), {NO_CLUSTER_IPS}"
+                "not protected: new connections when a node dies (pings of node-c get no answer), "
+                f"open connections in a handover (pings of node-c get no answer), {NO_CLUSTER_IPS}"
             ),
         ),
     ],
@@ -115,8 +124,8 @@ def test_without_an_ingress_controller_there_is_no_advice_about_one():
 @pytest.mark.parametrize(
     "client_list, words",
     [
-        ("Alone", "not protected: waiting clients (those of web: no backup has the list of clients)"),
-        ("", "unknown: waiting clients (not every master has reported on them)"),
+        ("Alone", "not protected: waiting clients in a failover (those of web: no backup has the list of clients)"),
+        ("", "unknown: waiting clients in a failover (not every master has reported on them)"),
     ],
 )
 def test_waiting_clients_are_protected_only_if_the_master_says_so(client_list, words):
@@ -145,7 +154,7 @@ def test_nothing_is_called_protected_during_a_fault():
 
 def test_not_all_is_well_if_the_kernel_refuses_the_ring():
     text = shown(cluster([ON, NO_RING, ON]))
-    assert text.startswith("1 group, a handover would reset open connections ")
+    assert text.startswith("web has a master; a handover would reset open connections ")
     assert text.count(REFUSAL) == 1
 
 
@@ -161,7 +170,7 @@ def test_marks_protect_nobody_while_the_operator_is_silent():
     bodies = silent_operator()
     (old_lease,) = (body for body in bodies if body["kind"] == "Lease")
     old_lease["metadata"]["annotations"] = {MARKS_PODS_ANNOTATION: "operator-1"}
-    assert "not protected: new connections" in shown(cluster([CILIUM] * 3, *bodies, marks_pods=None))
+    assert "not protected: new connections when a node dies" in shown(cluster([CILIUM] * 3, *bodies, marks_pods=None))
 
 
 def test_the_check_of_one_service_fails_if_its_egress_does():
@@ -201,4 +210,4 @@ def test_the_check_of_one_service_ignores_the_other_services_of_its_group(argume
 )
 def test_the_headline_has_a_warning_that_clients_could_notice(warning, headline):
     api = cluster([ON] * 3, carp_node("node-b", report("web", "Backup", warnings=[warning])))
-    assert json.loads(run(api, "status", "-o", "json")[1])["headline"] == f"1 group, {headline}"
+    assert json.loads(run(api, "status", "-o", "json")[1])["headline"] == f"web has a master; {headline}"

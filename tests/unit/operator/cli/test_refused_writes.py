@@ -32,7 +32,7 @@ def test_a_refused_write_fails_the_check_of_all_groups_and_of_its_own():
     for names in (), ("intranet",):
         code, text = check(api, *names)
         assert (code, "refuses to write the status of CarpGroup intranet: no label;" in text) == (1, True)
-    assert check(api)[1].startswith("1 group, the API server refuses writes of kubecarp")
+    assert check(api)[1].startswith("intranet has a master; the API server refuses writes of kubecarp")
     assert run(api, "doctor")[0] == 1
     assert "no label" in run(api, "describe", "intranet")[1]
     assert json.loads(run(api, "status", "-o", "json")[1])["apiServer"]["findings"][0]["word"] == "WriteRefused"

@@ -32,7 +32,7 @@ def web(**spec):
 
 
 def states(api):
-    """The states of new connections, open connections and waiting clients."""
+    """The states of new connections when a node dies, open connections and waiting clients."""
     protections = json.loads(run(api, "status", "-o", "json")[1])["protections"]
     return [protections[kind]["state"] for kind in ("newConnections", "openConnections", "waitingClients")]
 
@@ -83,7 +83,7 @@ def test_the_policy_local_protects_new_connections_with_any_proxy(detour):
 
 def test_the_status_names_the_services_that_lack_the_policy_local():
     out = run(cluster([CILIUM] * 3, web(**LOCAL), service("mail", "10.0.0.5")), "status")[1]
-    assert "not protected: new connections (those to default/mail: the detour is off)" in out
+    assert "not protected: new connections when a node dies (those to default/mail: the detour is off)" in out
 
 
 @pytest.mark.parametrize("detour, bodies", [(CILIUM, []), (BESIDE, [cilium()]), ({}, [cilium()])])

@@ -54,12 +54,14 @@ def cells(line: str) -> list[str]:
     return re.split(r"\s{2,}", line)
 
 
-def test_a_healthy_cluster_is_three_lines() -> None:
+def test_a_healthy_cluster_is_four_lines() -> None:
     assert lines(healthy()) == [
-        "1 group, all is well",
+        "intranet has a master; all is well",
         "",
         "GROUP      VHID   ADDRESSES   MASTER   SINCE   SUCCESSOR   MEMBERS   NOTE",
         "intranet   1      10.0.0.5    node-a   1h      node-b      3/3       -",
+        "",
+        "kubecarp: the operator runs, and 3 of 3 agents report",
     ]
 
 
@@ -69,7 +71,7 @@ def test_services_are_named_and_those_that_wait_say_why() -> None:
     assert cells(lines(healthy(*shared), "-o", "wide")[3])[-2:] == ["default/api,default/web", "-"]
     api = healthy(*shared, service("new", waiting="CarpPool lan is full"))
     shown = lines(api)
-    assert shown[0] == "1 group, 1 Service waits for an address"
+    assert shown[0] == "default/new has no address; intranet has a master"
     assert "default/new   CarpPool lan is full" in shown
     assert run(api, "status", "--check")[0] == 1
     document = json.loads(run(api, "status", "-o", "json")[1])
@@ -92,11 +94,11 @@ def test_a_pool_in_trouble_says_why() -> None:
     }
     api = healthy(pool)
     shown = lines(api)
-    assert shown[0] == "1 group, 1 pool in trouble"
+    assert shown[0] == "intranet has a master; pool lan needs attention"
     assert "pool lan   no node has an interface in its subnet" in shown
     assert json.loads(run(api, "status", "-o", "json")[1])["pools"][0]["findings"][0]["word"] == "NoNetwork"
     api.forbidden.add(paths.carp_pools())
-    assert lines(api)[0] == "1 group, all is well"
+    assert lines(api)[0] == "intranet has a master; all is well"
 
 
 def test_the_most_urgent_group_comes_first_and_is_explained() -> None:
@@ -107,7 +109,7 @@ def test_the_most_urgent_group_comes_first_and_is_explained() -> None:
     )
     shaky = group("mm", *members(), conditions={"Degraded": ("True", "NoBackup", "no other node could take over")})
     shown = lines(healthy(down, shaky))
-    assert shown[0] == "3 groups, 2 need attention"
+    assert shown[0] == "zz is not served; the other 2 groups have a master; mm needs attention"
     assert [line.split()[0] for line in shown[3:6]] == ["zz", "mm", "intranet"]
     assert cells(shown[3]) == ["zz", "1", "10.0.0.5", "-", "1h", "-", "0/1", "NoMaster"]
     assert shown[7:9] == ["zz   no member has it: node-a: eth1 is down", "mm   no other node could take over"]
@@ -125,7 +127,7 @@ def test_wide_shows_every_address_and_more_columns() -> None:
 
 def test_only_named_groups_are_shown() -> None:
     api = healthy(group("web", *members()))
-    assert [line.split()[0] for line in lines(api, "web")[3:]] == ["web"]
+    assert [line.split()[0] for line in lines(api, "web")[3:-2]] == ["web"]
     code, out, err = run(api, "status", "wob")
     assert (code, out, err) == (1, "", "kubectl carp: there is no CarpGroup wob; did you mean web?\n")
 
@@ -154,7 +156,7 @@ def test_conditions_become_notes(conditions: dict[str, tuple[str, str, str]], no
     api = FakeApi(group("intranet", *members(), conditions=conditions), *map(node, NODES))
     shown = lines(api)
     assert cells(shown[3])[-1] == note
-    assert (shown[0] == "1 group, all is well") is (level is Level.NOTE)
+    assert (shown[0] == "intranet has a master; all is well") is (level is Level.NOTE)
     document = json.loads(run(api, "status", "-o", "json")[1])
     assert (
         document["groups"][0]["findings"][0]["level"]
@@ -188,7 +190,7 @@ def test_a_group_that_the_operator_has_not_seen_is_shown_as_not_seen(status: dic
 def test_a_silent_operator_is_said_once_and_not_when_its_lease_is_fresh() -> None:
     api = healthy(*silent_operator())
     shown = lines(api)
-    assert shown[0] == "1 group, the operator is silent"
+    assert shown[0] == "it is unknown whether intranet is served; the operator is silent"
     assert (
         "operator   the operator has been silent for 4m: what is shown may be old. Failover does not need it; "
         "look at its pod" in shown
@@ -209,7 +211,7 @@ def test_status_uses_the_reports_of_the_nodes_when_the_operator_is_late() -> Non
         "and the status still says node-a: the operator does not keep up" in "\n".join(shown)
     )
     api.put(carp_node("node-b", report("intranet", "Master", since=2)))
-    assert lines(api)[0] == "1 group, all is well"
+    assert lines(api)[0] == "intranet has a master; all is well"
 
 
 def test_nodes_in_trouble_and_nodes_that_are_set_aside() -> None:
@@ -222,7 +224,10 @@ def test_nodes_in_trouble_and_nodes_that_are_set_aside() -> None:
         carp_node("node-e", reported=False, entries=({"name": "intranet", "authentication": {}},)),
     )
     text = "\n".join(lines(api))
-    assert "1 group, 3 nodes in trouble" in text
+    assert text.startswith(
+        "node-a is not ready; it is unknown whether intranet is served; kubecarp does not run on node-c; "
+        "node-e needs attention\n"
+    )
     assert re.search(r"node-a +NotReady +intranet +NotReady", text)
     assert re.search(r"node-b +Ready,SchedulingDisabled +- +Maintenance,Cordoned", text)
     assert re.search(r"node-c +Ready,NoSidecar +- +SidecarNotRunning,Problem", text)
@@ -396,7 +401,7 @@ def test_the_live_view_is_not_green_while_it_cannot_read_the_cluster(output, mon
     api, clock = healthy(), Interrupt(10)
     clock.after(5, lambda: setattr(api, "down", "Connection refused"))
     earlier, _, last = run(api, "status", "--watch", "-o", output, clock=clock)[1].rpartition(erase_line)
-    assert f"{green}1 group, all is well" in earlier
+    assert f"{green}intranet has a master; all is well" in earlier
     assert last.startswith(f"{red}the API server https://fake:6443 cannot be reached")
     assert "intranet: node-a has 10.0.0.5" in last
     assert "all is well" not in last

@@ -81,7 +81,7 @@ def test_describe_lists_members_with_their_reasons() -> None:
         node("node-c", maintenance=True, cordoned=True),
     )
     assert "Members, the best first (2 of 3 could have the addresses):" in text
-    assert "  node-b   Unknown   1h    239        0          eth0        NodeNotReady; the node is not ready\n" in text
+    assert "  node-b   Unknown   1h    239        0          eth0        the node is not ready\n" in text
     assert "started; maintenance, cordoned\n" in text
 
 
@@ -447,7 +447,7 @@ def test_status_shows_what_the_detours_report():
     }
     _, out, _ = run(FakeApi(*map(node, NODES), group("intranet", *members()), reporter), "status")
     for words in (
-        "1 node in trouble",
+        "node-b is silent for 0s; intranet has a master",
         "it stopped answering node-a",
         "its pings to node-c get no answer",
         "changing the rules failed",

@@ -56,7 +56,7 @@ WARNINGS = {
         "isolated": (True, "most nodes do not answer its pings"),
         "unknownHosts": (["b"], "its pings to b get no answer"),
         "avoidedHosts": ([SILENT], "it stopped answering a"),
-        "skippedServices": ([{"name": "default/web", "reason": "TooLarge"}], "default/web: TooLarge"),
+        "skippedServices": ([{"name": "default/web", "reason": "TooLarge"}], "default/web: it has too many endpoints"),
     },
 }
 """A value for each field that reports a fault, and what the status then says."""
@@ -162,7 +162,7 @@ def test_a_closed_port_is_reported_once_a_second_poll_confirms_it():
     document, _ = with_list(lists, poll_at, "Missing", CLOSED)
     code, out, _ = run(status_of(document), "status", "--check")
     assert code == 0
-    assert out.startswith("1 group, waiting clients could hang after a failover\n")
+    assert out.startswith("intranet has a master; waiting clients could hang after a failover\n")
     assert f"{CLOSED} (affects 10.0.0.5 of default/web)" in words(out)
     protections = json.loads(run(status_of(document), "status", "-o", "json")[1])["protections"]
     assert protections["waitingClients"] == {"state": "NotProtected", "reason": "see the note of node-a"}
@@ -219,10 +219,12 @@ def test_the_reboot_of_a_drained_node_is_one_finding():
     for is_ready in (True, False):
         world.add_node("c", cordoned=True, ready=is_ready)
         wait(world)
-        assert carp(world, "status")[1].startswith("1 group, 1 node in trouble\n")
+        assert carp(world, "status")[1].startswith("c is down for 9s; lan-1 has a master\n")
     world.add_node("b", ready=False)
     wait(world)
-    assert carp(world, "status")[1].startswith("1 group, it needs attention")
+    assert carp(world, "status")[1].startswith(
+        "b is not ready; c is down for 9s; lan-1 has a master; lan-1 needs attention"
+    )
 
 
 def test_a_full_conntrack_table_fails_the_check_and_comes_first():

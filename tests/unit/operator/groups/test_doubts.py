@@ -1,11 +1,13 @@
 """Each sign of an outdated report has the effects that the table in ``doubts.py`` gives it, and no others."""
 
 import copy
+from dataclasses import replace
 
 import pytest
 
 from carp_operator.api.group import format_time
 from carp_operator.api.node import read_carp_node
+from carp_operator.cli.answers import Evidence
 from carp_operator.cli.evaluation import evaluate
 from carp_operator.cli.findings import Level, worst
 from carp_operator.cli.node_pods import NodePod
@@ -82,17 +84,17 @@ def missed_heartbeat(cluster):
     last_report(cluster, heartbeat={"time": format_time(cluster.now - 100), "periodSeconds": 60})
 
 
-IS_DOWN = "NO_NEW_GROUPS REPORT_IGNORED MEMBER_NOT_READY FINDING"
+IS_DOWN = "NO_NEW_GROUPS REPORT_IGNORED MEMBER_NOT_READY FINDING NO_EVIDENCE"
 SIGNS = {
     Doubt.NODE_NOT_READY: (node_not_ready, f"{IS_DOWN} SERVICES_OUTDATED NO_OTHER_FINDINGS"),
     Doubt.SIDECAR_NOT_RUNNING: (sidecar_not_running, IS_DOWN),
-    Doubt.NO_REPORT_SINCE_READY: (no_report_since_ready, "MEMBER_NOT_READY SERVICES_OUTDATED"),
-    Doubt.MISSED_ROLL_CALL: (missed_roll_call, "REPORT_IGNORED MEMBER_NOT_READY SERVICES_OUTDATED"),
-    Doubt.IGNORES_CHANGES: (ignores_changes, "MEMBER_NOT_READY SERVICES_OUTDATED"),
+    Doubt.NO_REPORT_SINCE_READY: (no_report_since_ready, "MEMBER_NOT_READY SERVICES_OUTDATED NO_EVIDENCE"),
+    Doubt.MISSED_ROLL_CALL: (missed_roll_call, "REPORT_IGNORED MEMBER_NOT_READY SERVICES_OUTDATED NO_EVIDENCE"),
+    Doubt.IGNORES_CHANGES: (ignores_changes, "MEMBER_NOT_READY SERVICES_OUTDATED NO_EVIDENCE"),
     Doubt.UNREADABLE: (unreadable, "NO_NEW_GROUPS"),
     Doubt.OUTDATED_VIEW: (outdated_view, "SERVICES_OUTDATED FINDING"),
-    Doubt.AGENT_NOT_READY: (agent_not_ready, "FINDING"),
-    Doubt.MISSED_HEARTBEAT: (missed_heartbeat, "FINDING"),
+    Doubt.AGENT_NOT_READY: (agent_not_ready, "FINDING NO_EVIDENCE"),
+    Doubt.MISSED_HEARTBEAT: (missed_heartbeat, "FINDING NO_EVIDENCE"),
 }
 
 
@@ -108,7 +110,11 @@ def observe(sign):
     snapshot = Snapshot(groups=(read_group_snapshot(before),), nodes=world.nodes, carp_nodes=carp_nodes, node_pods=pods)
     shown = evaluate(snapshot, cluster.now)
     findings = shown.node_findings.get("a", ())
+    # No other node is there to confirm that a is master.
+    alone = Evidence(replace(snapshot, carp_nodes={"a": carp_nodes["a"]}), cluster.now, ())
+    stored = replace(read_group_snapshot(cluster.objects[Kind.GROUP]["web"]), master="a")
     seen = {
+        Effect.NO_EVIDENCE: alone.doubt_master(stored),
         Effect.NO_NEW_GROUPS: "a" not in working_nodes(world),
         Effect.REPORT_IGNORED: member["state"] == "Unknown",
         Effect.MEMBER_NOT_READY: not member["ready"],

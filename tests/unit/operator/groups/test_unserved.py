@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from carp_operator.cli.text import listed
 from carp_operator.controller.cache import Kind
 from carp_operator.metrics import Metrics
 from lab.fakes.service_world import ServiceWorld
@@ -42,7 +43,7 @@ def test_a_local_service_without_a_pod_on_a_member_is_unserved_until_it_has_one(
     assert world.told.count(("web", message)) == 1
     assert (conditions(world), world.said("web")) == (healthy | {"Unserved": "True"}, assigned)
     code, out = carp(world, "status", "--check")
-    assert (code, out.splitlines()[0]) == (1, "1 group, it needs attention")
+    assert (code, out.splitlines()[0]) == (1, "lan-1 (default/web) is not served")
     assert words(out).count(message) == 1
     assert json.loads(carp(world, "status", "-o", "json")[1])["groups"][0]["findings"][0]["level"] == "Down"
     assert b'carp_operator_unserved{group="lan-1",name="default/web",reason="NoLocalPod"} 1.0' in Metrics().text(
@@ -321,7 +322,7 @@ def test_the_status_names_a_node_that_cannot_reach_the_pods(nodes, reason):
     assert world.said("web", UNSERVED)[0] == reason
     code, out = carp(world, "status", "--check")
     assert code == 1
-    assert "b cannot reach the pods: IP forwarding is off" in words(out)
+    assert f"{listed(nodes)} cannot reach the pods: IP forwarding is off" in words(out)
 
 
 @pytest.mark.parametrize("age_s, event_after_s", [(0, 120), (60, 5)])

@@ -258,7 +258,7 @@ def test_status_has_a_note_only_for_a_fault(cluster):
     cluster.agents["a"].detour = detour(a=512, b="Filtered")
     cluster.rest()
     shown = carp(cluster, "status", "--check")
-    assert shown.startswith("1 group, 1 Service is not spread\n")
+    assert shown.startswith("lan-1 has a master; 1 Service is not spread\n")
     assert "default/web   one node serves it alone: no share for b: packets" in shown
 
 
@@ -267,14 +267,14 @@ def test_status_counts_all_services_that_one_fault_concerns(cluster):
     for name in ("web", "mail"):
         cluster.service(name, annotations={SPREAD_ANNOTATION: "true"})
     cluster.rest()
-    assert carp(cluster, "status", "--check").splitlines()[0].endswith(", 2 Services are not spread")
+    assert carp(cluster, "status", "--check").splitlines()[0].endswith("; 2 Services are not spread")
 
 
 def test_a_service_that_keeps_its_address_does_not_wait_for_one(cluster):
     cluster.service("web", annotations={"kubecarp.io/spred": "Nodes"})
     cluster.rest()
     document = json.loads(carp(cluster, "status", "-o", "json"))
-    assert (document["headline"], document["healthy"]) == ("1 group, 1 Service needs attention", False)
+    assert (document["headline"], document["healthy"]) == ("lan-1 has a master; default/web needs attention", False)
 
 
 def test_status_shows_over_how_many_nodes_an_address_is_spread(cluster):
@@ -326,6 +326,7 @@ def test_a_filter_that_stops_spread_is_a_note_with_either_value(cluster, value):
     assert "1 Service is not spread" in status
     assert "all is well" not in status
     assert "(not spread: Filtered)" in carp(cluster, "describe", "web")
+    assert f"\n  {said(cluster)[1]}\n" in carp(cluster, "describe", "web")
 
 
 def test_a_shared_address_is_spread_as_far_as_all_its_services_ask(cluster):

@@ -1,0 +1,40 @@
+"""Says in one line which version is installed, and whether its programs run. No IO."""
+
+from carp_operator.cli.snapshot import Snapshot
+from carp_operator.cli.text import format_duration, listed
+from carp_operator.groups.doubts import Effect
+
+_RENEWAL_S = 10.0
+"""An operator that runs has renewed its Lease within this time."""
+
+
+def installation_line(snapshot: Snapshot, now: float) -> str:
+    """Return a line such as ``kubecarp 0.9.0: the operator runs, and 3 of 3 agents report``."""
+    silent = snapshot.silent_hosts()
+    known = [node for node in snapshot.carp_nodes.values() if node.reported]
+    running = [
+        node
+        for node in known
+        if node.name not in silent and not snapshot.doubts(node.name, Effect.NO_EVIDENCE, now)
+    ]
+    # The label is that of the chart, whose image a user can replace.
+    versions = {node.agent_version for node in running} - {""}
+    versions = versions or {workload.version for workload in snapshot.workloads} - {""}
+    name = f"kubecarp {listed(sorted(versions))}".strip()
+    total = max(len(known), snapshot.agents.wanted if snapshot.agents else 0)
+    operator = _describe_operator(snapshot, now, has_silent_hosts=bool(silent))
+    return f"{name}: {operator}, and {len(running)} of {total} agents report"
+
+
+def _describe_operator(snapshot: Snapshot, now: float, *, has_silent_hosts: bool) -> str:
+    lease = snapshot.operator
+    workload = snapshot.operators
+    # Kubernetes calls the pod on a dead node ready for almost a minute.
+    pods = ""
+    if workload and not has_silent_hosts:
+        pods = f" ({workload.ready} of {workload.wanted} pods are ready)"
+    if lease is None:
+        return f"no operator is visible{pods}"
+    if lease.holder and now - lease.renewed < _RENEWAL_S:
+        return f"the operator runs{pods}"
+    return f"the operator was last seen {format_duration(now - lease.renewed)} ago"

@@ -1,0 +1,118 @@
+"""Lays out the output of ``kubectl carp describe`` for one CarpPool. No IO."""
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from rich.console import RenderableType
+from rich.text import Text
+
+from carp_common.json_types import Json
+from carp_operator.api.conditions import find_condition
+from carp_operator.api.pool import CarpPool
+from carp_operator.api.reasons import ConditionType
+from carp_operator.cli.findings import ClusterStatus, Finding, Level, worst
+from carp_operator.cli.snapshot import GroupSnapshot, Snapshot
+from carp_operator.cli.terminal import compact_table, fact_table, message_table
+from carp_operator.services.pools import describe_ranges
+
+from .documents import finding_documents
+from .views import LEVEL_STYLES, master_cell
+
+
+class Assigned(NamedTuple):
+    """An address of the pool, a Service that has it, and its group if that exists."""
+
+    address: str
+    service: str
+    group: GroupSnapshot | None
+
+
+@dataclass(frozen=True, slots=True)
+class PoolDetail:
+    """Everything that ``describe`` shows about one pool."""
+
+    pool: CarpPool
+    assigned: tuple[Assigned, ...]
+    findings: tuple[tuple[str, Finding], ...]
+    """The findings of the pool, its groups and its Services, each with its subject."""
+
+    @property
+    def ranges(self) -> list[str]:
+        return [describe_ranges([span]) for span in self.pool.ranges]
+
+    @property
+    def state(self) -> str:
+        """The message of the condition Ready."""
+        return str(find_condition(self.pool.status, ConditionType.READY).get("message", "unknown"))
+
+
+def find_pool_detail(pool: CarpPool, snapshot: Snapshot, status: ClusterStatus) -> PoolDetail:
+    """Collect what concerns one pool. ``status`` is the evaluation of ``snapshot``."""
+    groups = [group for group in status.groups if group.pool == pool.name]
+    by_address = {address: group for group in groups for address in group.addresses}
+    users = sorted(
+        (address.version, address, service.key)
+        for service in snapshot.services
+        for address in service.addresses
+        if address in pool
+    )
+    assigned = [Assigned(str(ip), key, by_address.get(str(ip))) for _, ip, key in users]
+    subjects = {
+        "operator",
+        f"pool {pool.name}",
+        *(group.name for group in groups),
+        *(one.service for one in assigned),
+    }
+    # Only its message connects a Service that waits with the pool.
+    findings = [
+        (subject, finding)
+        for subject, finding in status.by_urgency()
+        if subject in subjects or f"CarpPool {pool.name} " in finding.sentence
+    ]
+    return PoolDetail(pool, tuple(assigned), tuple(findings))
+
+
+def render_pool(detail: PoolDetail) -> list[RenderableType]:
+    """Return the summary, the findings and the Services."""
+    usage = detail.pool.usage
+    facts = [
+        ("Pool", detail.pool.name),
+        *(("Addresses", text) for text in detail.ranges),
+        ("Assigned", f"{usage.assigned} of {usage.total}"),
+        ("State", detail.state),
+    ]
+    output: list[RenderableType] = [fact_table(facts)]
+    messages = [
+        (f"  {subject}", finding.sentence, LEVEL_STYLES[finding.level])
+        for subject, finding in detail.findings
+        if finding.sentence != detail.state
+    ]
+    if messages:
+        output += [Text(), Text("What to look at:"), message_table(messages)]
+    rows = [
+        (f"  {address}", service, group and group.name, group and master_cell(group))
+        for address, service, group in detail.assigned
+    ]
+    if rows:
+        table = compact_table(("  ADDRESS", "SERVICE", "GROUP", "MASTER"), rows)
+        output += [Text(), Text("Services:"), table]
+    return output
+
+
+def pool_document(detail: PoolDetail) -> Json:
+    """Build the document for ``-o json`` and ``-o yaml``."""
+    findings = [finding for _, finding in detail.findings]
+    return {
+        "kind": "CarpPool",
+        "name": detail.pool.name,
+        "healthy": worst(findings) is Level.NOTE,
+        "addresses": detail.ranges,
+        "total": detail.pool.usage.total,
+        "assigned": detail.pool.usage.assigned,
+        "message": detail.state,
+        "services": [
+            {"address": address, "name": service, "group": group.name if group else None}
+            for address, service, group in detail.assigned
+        ],
+        "findings": finding_documents(findings),
+    }
