@@ -39,7 +39,7 @@ def download(namespace, way, seconds):
     """Read at a limited rate for that long, and return the longest wait for data. A reset raises OSError."""
     with new_socket(namespace, way.address, 10) as connection:
         connection.connect((way.address, way.port))
-        connection.sendall(b"GET /download HTTP/1.0\r\nHost: web\r\n\r\n")
+        connection.sendall(b"GET /file HTTP/1.1\r\nHost: web\r\n\r\n")
         ends_at = time.monotonic() + seconds
         longest_s = 0.0
         while (began := time.monotonic()) < ends_at:

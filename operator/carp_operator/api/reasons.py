@@ -425,6 +425,9 @@ class Note(StrEnum):
     NO_STATIC_POD = "NoStaticPod"
     """A node of the control plane lacks the static pod, but ``--check`` passes. See
     docs/how-to/control-plane.md#reset-or-replace-a-node."""
+    DRAINING = "Draining"
+    """The node finishes the connections of a group with ``drainFor``. Remedy: Before you switch it
+    off, run ``kubectl carp drain --wait``."""
     MAINTENANCE = "Maintenance"
     """You have taken the node out of service."""
     CORDONED = "Cordoned"

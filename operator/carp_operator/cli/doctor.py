@@ -167,7 +167,7 @@ def _evaluate(session: Session, snapshot: Snapshot) -> list[Finding]:
     return [
         replace(finding, word=subject)
         for subject, finding in status.by_urgency()
-        if finding.word not in (Note.MAINTENANCE, Note.CORDONED)
+        if finding.word not in (Note.MAINTENANCE, Note.CORDONED, Note.DRAINING)
     ]
 
 

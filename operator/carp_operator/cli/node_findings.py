@@ -16,6 +16,7 @@ from carp_operator.groups.doubts import Doubt, Effect
 from carp_operator.groups.node_warnings import NodeWarning, warnings_of
 from carp_protocol.errors import group_of_problem
 
+from . import draining
 from .findings import Finding, Level
 from .node_pods import NodePod
 from .snapshot import GroupSnapshot, Snapshot
@@ -57,6 +58,8 @@ def evaluate_nodes(
             ),
             *_out_of_service_findings(node),
         ]
+        if name in live and (message := draining.describe("it", carp_node)):
+            findings[name].append(Finding(Level.NOTE, Note.DRAINING, message))
         # On a dead node, or after an uninstallation, the agent is not the cause.
         if name in live and not snapshot.uninstalled:
             findings[name] += _silent_agent_findings(doubts, pod)

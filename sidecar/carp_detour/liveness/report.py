@@ -8,7 +8,7 @@ from carp_detour.liveness.snapshot import HostSnapshot, HostState
 
 _MESSAGES = {
     HostState.SILENT: "{} does not answer, so new connections avoid its pods",
-    HostState.DEAD: "{} is dead, so the connections that depend on it are reset as resetAfter says",
+    HostState.DEAD: "{} is dead, so the connections that depend on it may be reset",
     HostState.RETURNING: "{} answers again, and stays avoided until its pods can be trusted",
     HostState.ALIVE: "{} is no longer avoided",
     HostState.UNKNOWN: (

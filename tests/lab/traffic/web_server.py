@@ -4,8 +4,8 @@ The server answers with the name of its node, and at ``/client`` with the addres
 name of its node, or with itself if it begins with ``!``.
 
 At ``/open`` the connection stays open, and each byte is answered. ``/both`` names node and client.
-``/download`` and ``/upload`` never end. ``/upgrade`` is like ``/open``, in a form that proxies of HTTP pass on. After
-SIGTERM it serves on for some seconds, and then finishes its connections.
+``/download`` and ``/upload`` never end. ``/upgrade`` and ``/file`` are like ``/open`` and ``/download``, in a form that
+proxies of HTTP pass on. After SIGTERM it serves on for some seconds, and then finishes its connections.
 """
 
 import contextlib
@@ -47,6 +47,9 @@ class Answer(http.server.BaseHTTPRequestHandler):
             self.connection.settimeout(15)  # A full queue may lose the client's reset.
             self.wfile.write(body)
             while self.rfile.read1(65536): pass
+        elif self.path == "/file":
+            self.wfile.write(b"HTTP/1.1 200 OK\\r\\nContent-Length: 99999999999\\r\\n\\r\\n")
+            while self.wfile.write(bytes(65536)): pass
         elif self.path == "/download":
             # Like the usual default of Linux, and unlike BBR, this one fills the queues on its way.
             self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"reno")

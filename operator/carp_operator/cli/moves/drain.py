@@ -20,6 +20,7 @@ from rich.text import Text
 from carp_common.output import shell_quote, write_document
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.node import CarpNode, DetourReport
+from carp_operator.cli import draining
 from carp_operator.cli.arguments import complete_nodes
 from carp_operator.cli.evaluation import evaluate
 from carp_operator.cli.session import (
@@ -37,7 +38,6 @@ from carp_operator.cli.text import clean, count, listed, unknown
 from carp_operator.cli.waiting import Deadline
 from carp_operator.groups.avoided_hosts import find_avoided
 
-from . import draining
 from .control_plane import StaticSidecar, drain_note
 from .drain_plan import Drain, Move, simulate
 
@@ -50,17 +50,18 @@ A handover takes less than a second. A longer wait helps little if no other memb
 _DETOUR_HINT = "is the Helm value detour.enabled on?"
 _NO_CANDIDATE = "*** NO CANDIDATE ***"
 
-_HELP = """Shows what would happen to each address if you drained a node and it went down: where the
-address is now, which node would take it over, and whether it would be lost. An address is lost if
-no other node could take it over and serve it, for example because none has a ready pod of a Service
-with `externalTrafficPolicy: Local`. The exit code is 1 if an address would be lost, or if the
-operator is not running, which makes the prediction unreliable. Only --move changes something.
+_HELP = """Does not drain the node, which `kubectl drain` does. It shows what would happen to each
+address if you drained the node and it went down: where the address is now, which node would take it
+over, and whether it would be lost. An address is lost if no other node could take it over and serve
+it, for example because none has a ready pod of a Service with `externalTrafficPolicy: Local`. The
+exit code is 1 if an address would be lost, or if the operator is not running, which makes the
+prediction unreliable. Only --move changes something.
 
-To drain the node, use `kubectl drain`. A cordoned node hands over its addresses, and its share of
-the clients of each spread address (one that several nodes serve at once). It still carries the
-connections that were open when it was cordoned: those to Services, and those to a CarpGroup with
-`drainFor`. --wait returns when these connections have ended. Its exit code is 1 after --timeout, or
-if such a CarpGroup had to reset some.
+A cordoned node hands over its addresses, and its share of the clients of each spread address (one
+that several nodes serve at once). It still carries the connections that were open when it was
+cordoned: those to Services, and those to a CarpGroup with `drainFor`. --wait returns when these
+connections have ended. Its exit code is 1 after --timeout, or if such a CarpGroup had to reset
+some.
 
 A drain does not move the address of the control plane. If a static pod of kubecarp on the node
 holds that address, --move hands it over.

@@ -12,7 +12,7 @@ from carp_operator.cli.session import Session
 from carp_operator.cli.static_answers import StaticPods
 from lab.hosts.namespace import wait_until
 from unit.operator.cli import samples
-from unit.operator.fake_cluster import FakeClock, group, members, run, silent_operator
+from unit.operator.fake_cluster import FakeClock, carp_node, group, members, run, silent_operator
 
 ADDRESS = "10.0.0.10"
 
@@ -28,6 +28,7 @@ class Kubectl:
         self.master = "kubecarp-cp-1"
         self.refusal = ""
         self.failures = 0
+        self.draining = []
 
     def run(self, argv, **_):
         if self.failures:
@@ -36,6 +37,8 @@ class Kubectl:
         if "status" in argv:
             state = "MASTER" if self.master in argv else "BACKUP"
             group = {"name": "control-plane", "state": state, "addresses": [{"address": ADDRESS}]}
+            if self.draining and state == "BACKUP":
+                group["draining"] = self.draining.pop(0) if self.draining[1:] else self.draining[0]
             return subprocess.CompletedProcess(argv, 0, json.dumps({"groups": [group]}), "")
         assert argv[-2:] == ["handover", "control-plane"]
         if not self.refusal:
@@ -91,6 +94,18 @@ def test_a_move_outlasts_the_reset_of_its_own_connection(kubectl):
     code, text = words(cluster("cp-1", "cp-2"), "drain", "--move", "cp-1")
     assert (code, kubectl.master) == (0, "kubecarp-cp-2")
     assert "cp-1 does not have the address of the control plane now" in text
+
+
+def test_a_move_can_wait_for_the_connections_of_the_static_pod(kubectl):
+    api = cluster("cp-1", "cp-2")
+    api.put(carp_node("cp-1") | {"status": {"detour": {"olderConnections": 0}}})
+    running = {"state": "Draining", "connections": 2, "reset": 0, "reason": ""}
+    kubectl.draining = [running] * 5 + [running | {"state": "Idle", "reset": 1, "reason": "the limit of 30s was over"}]
+    code, text = words(api, "drain", "--move", "--wait", "cp-1")
+    assert (code, "note: 1 connection was reset, because the limit of 30s was over" in text) == (0, True)
+    kubectl.draining = [running]
+    code, text = words(api, "drain", "--move", "--wait", "cp-1")
+    assert (code, text.rpartition(": ")[2]) == (1, "2 connections still need this host")
 
 
 def test_a_move_that_cannot_work_says_why(kubectl):

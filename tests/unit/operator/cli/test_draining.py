@@ -6,7 +6,7 @@ import pytest
 
 from carp_operator.api.group import read_group
 from carp_operator.groups.spec_warnings import spec_warnings
-from unit.operator.fake_cluster import FakeApi, FakeClock, carp_node, run
+from unit.operator.fake_cluster import NODES, FakeApi, FakeClock, carp_node, group, members, node, run
 
 
 def reporting(state, detour=None, **fields):
@@ -29,7 +29,7 @@ def test_drain_waits_for_the_move_and_for_the_last_connection(detour):
 
 
 @pytest.mark.parametrize(
-    "node, words",
+    "body, words",
     [
         (reporting("Serving"), "node-a is still master of ingress; `kubectl carp maintenance node-a on` ends that"),
         (reporting("Draining", connections=1), "node-a is finishing 1 connection of ingress"),
@@ -37,8 +37,8 @@ def test_drain_waits_for_the_move_and_for_the_last_connection(detour):
         (reporting("Off"), "does not count its connections"),
     ],
 )
-def test_drain_fails_with_the_reason(node, words):
-    code, _, err = run(FakeApi(node), "drain", "--wait", "--timeout=10s", "node-a")
+def test_drain_fails_with_the_reason(body, words):
+    code, _, err = run(FakeApi(body), "drain", "--wait", "--timeout=10s", "node-a")
     assert code == 1
     assert words in err
 
@@ -53,6 +53,13 @@ def test_drain_fails_only_for_the_resets_of_the_move_that_it_has_waited_for(befo
     result, _, err = run(api, "drain", "--wait", "node-a", clock=clock)
     assert result == code
     assert f"{level}: the last move of ingress reset 2 connections, because of a filter" in err
+
+
+@pytest.mark.parametrize("state, is_shown", [("Draining", True), ("Idle", False)])
+def test_the_status_shows_a_node_that_drains_without_failing_the_check(state, is_shown):
+    api = FakeApi(*map(node, NODES), group("ingress", *members()), reporting(state, connections=3))
+    code, out, _ = run(api, "status", "--check")
+    assert (code, "it is finishing 3 connections of ingress" in " ".join(out.split())) == (0, is_shown)
 
 
 def test_the_simulation_adds_them_to_the_connections_of_services():
