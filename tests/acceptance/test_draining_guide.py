@@ -36,17 +36,14 @@ OPEN_S = 8
 
 
 def download(namespace, way, seconds):
-    """Read at a limited rate for that long, and return the longest wait for data. A reset raises OSError."""
+    """Read at a limited rate for that long. A reset raises OSError."""
     with new_socket(namespace, way.address, 10) as connection:
         connection.connect((way.address, way.port))
         connection.sendall(b"GET /file HTTP/1.1\r\nHost: web\r\n\r\n")
         ends_at = time.monotonic() + seconds
-        longest_s = 0.0
-        while (began := time.monotonic()) < ends_at:
+        while time.monotonic() < ends_at:
             assert connection.recv(65536), "the download was cut off"
-            longest_s = max(longest_s, time.monotonic() - began)
             time.sleep(0.02)
-    return longest_s
 
 
 def move_under_traffic(namespace, way, move_and_wait, service=None):
@@ -60,11 +57,12 @@ def move_under_traffic(namespace, way, move_and_wait, service=None):
             downloads = [pool.submit(download, namespace, way, OPEN_S) for _ in range(EACH)]
             time.sleep(1)
             command = pool.submit(move_and_wait)
-            stalls_s = [one.result() for one in downloads]
+            for one in downloads:
+                one.result()
             assert sockets.lost() == []
             assert not command.done(), command.result()
         output = command.result()
-    print(f"\n{output}longest stall of a download: {max(stalls_s):.2f} s")
+    print(f"\n{output}")
     assert [request.failure for request in requests.made if request.failure] == []
     assert len({request.node for request in requests.made}) >= 2
     return output
