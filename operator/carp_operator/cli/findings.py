@@ -140,6 +140,7 @@ class ClusterStatus:
             group_findings=_briefly(self.group_findings),
             node_findings=_briefly(self.node_findings),
             pool_findings=_briefly(self.pool_findings),
+            write_findings=_briefly({"": self.write_findings})[""],
         )
 
     @property

@@ -99,3 +99,11 @@ def test_the_log_of_a_silent_agent_is_read_unless_its_node_is_dead(is_ready):
     api.text = lambda *_: line("the status cannot be written: no label")
     code, text = check(api)
     assert (code, "a write of the status of CarpNode node-b failed 30s ago: no label" in text) == (1, is_ready)
+
+
+def test_a_person_reads_one_cause_once_and_a_script_gets_each_write():
+    refused = {WriteTarget(Written.CARP_NODE, name): f'carpnodes "{name}" is forbidden: no label' for name in "abc"}
+    api = with_annotation(write_annotation("operator-1", refused))
+    text = " ".join(run(api, "status")[1].split())
+    assert (text.count("no label"), text.count("the same holds for b and c")) == (1, 1)
+    assert run(api, "status", "-o", "json")[1].count("no label") == 3
