@@ -7,7 +7,7 @@
 nameOverride: ""
 # -- Replaces release name and chart name in the names of objects
 fullnameOverride: ""
-# -- Labels on every object, the pods too
+# -- Labels on every object of the chart, the pods too. The CarpGroups, CarpNodes and Secrets that the operator creates do not get them, so exempt those from a policy that demands labels
 commonLabels: {}
 
 image:

@@ -4,6 +4,7 @@ The result is ``World.refused``, from which the planners build conditions. A wri
 until it succeeds, or until a retry shows that it is no longer needed.
 """
 
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import NamedTuple, TypeVar
 
@@ -20,6 +21,8 @@ from .cache import Cache
 
 _PLANNED_FOR_SERVICES = (Written.GROUP, Written.SERVICE_STATUS, Written.POOL_STATUS)
 _SERVER_ERROR = 500
+_SLOW_S = 1.0
+"""A refusal that takes this long comes from a webhook that hangs. The whole round waits for it."""
 
 _T = TypeVar("_T")
 
@@ -27,6 +30,7 @@ _T = TypeVar("_T")
 class _Refusal(NamedTuple):
     item: object
     error: ApiError
+    is_slow: bool
 
 
 class Refusals:
@@ -38,11 +42,16 @@ class Refusals:
         self._untried: set[WriteTarget] = set()
         """In a retry, the refused writes that have not been planned again yet."""
         self._is_retry = False
+        self._postponed: set[WriteTarget] = set()
+        """The slow refusals that this round does not try again."""
 
     def begin_round(self, *, is_retry: bool) -> None:
         """Start a round. A retry plans all failed writes again."""
         self._is_retry = is_retry
         self._untried = set(self._refusals) if is_retry else set()
+        # The one that has waited longest stands for all, so a retry waits for one timeout.
+        slow = [target for target, refusal in self._refusals.items() if refusal.is_slow]
+        self._postponed = set(slow[1:] if is_retry else slow)
 
     def end_round(self) -> None:
         for target in self._untried:
@@ -60,15 +69,20 @@ class Refusals:
         # Each change of any Service plans these writes again, and they would get the same answer.
         # A webhook that is down (500) may be back at any moment.
         may_wait = target.kind in _PLANNED_FOR_SERVICES and not self._is_retry
-        if may_wait and known and known.item == item and known.error.status < _SERVER_ERROR:
+        is_final = may_wait and known and known.item == item and known.error.status < _SERVER_ERROR
+        if known and (is_final or target in self._postponed):
             raise known.error.with_traceback(None)
+        began_s = time.monotonic()
         try:
             await write(item)
         except ApiError as error:
             if error.is_refusal:
-                self._refusals[target] = _Refusal(item, error)
+                self._refusals.pop(target, None)  # It goes to the end of the line.
+                self._refusals[target] = _Refusal(item, error, time.monotonic() > began_s + _SLOW_S)
                 self._cache.set_refused(target, str(error))
             raise
+        if known and known.is_slow:  # The webhook may be back, so the others need not wait.
+            self._postponed = set()
         self._forget(target)
 
     def _forget(self, target: WriteTarget) -> None:

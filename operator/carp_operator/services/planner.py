@@ -156,7 +156,7 @@ class ServicePlanner:
         # 3. Place the addresses in groups.
         feasibility = FeasibilityCheck(world, subnets)
         placements = _reserved_placements(records, stored)
-        placements |= _desired_placements(managed, pools, stored)
+        placements |= _desired_placements(managed, pools, stored, records)
         for address in pools.withdrawn:
             placements.pop(address, None)
         layout = place_addresses(placements, generated, world, subnets, feasibility)
@@ -290,7 +290,10 @@ def _reserved_placements(
 
 
 def _desired_placements(
-    managed: Sequence[tuple[Service, Assignment]], pools: Pools, stored: Mapping[str, CarpGroup]
+    managed: Sequence[tuple[Service, Assignment]],
+    pools: Pools,
+    stored: Mapping[str, CarpGroup],
+    records: AddressRecords,
 ) -> dict[Address, PoolPlacement]:
     """Return every address that a group should have, and which kind of group it needs.
 
@@ -306,8 +309,15 @@ def _desired_placements(
     for service, assignment in managed:
         for address in assignment.addresses:
             users[address].append(service)
-    checked = {endpoint_port_of(group) for group in stored.values()}
-    assigned = {address: _endpoint_port(services, checked) for address, services in users.items()}
+    checked = {
+        (address, endpoint_port_of(group))
+        for group in stored.values()
+        for address in group.addresses
+    }
+    assigned = {
+        address: _endpoint_port(address, services, checked, records)
+        for address, services in users.items()
+    }
     placements = {}
     for address, port in (former | assigned).items():
         owner = pools.owner(address)
@@ -315,18 +325,23 @@ def _desired_placements(
     return placements
 
 
-def _endpoint_port(services: Sequence[Service], checked: set[int]) -> int:
+def _endpoint_port(
+    address: Address,
+    services: Sequence[Service],
+    checked: Container[tuple[Address, int]],
+    records: AddressRecords,
+) -> int:
     """Return the health check port for the address of these Services, or 0 if none is ``Local``.
 
     In one namespace any port will do, because the Services have the same pods. Across namespaces, a
     port that is already ``checked`` stays, so that no edit moves the address from another's pods.
-    Otherwise only the namespace of the oldest Service counts, and not its guests.
+    Otherwise only the namespace that had the address first counts, and not its guests.
     """
     ports = {service.endpoint_port for service in services} - {0}
     if len({service.namespace for service in services}) > 1:
-        oldest = min(services, key=lambda service: (service.created, service.uid))
-        own = {one.endpoint_port for one in services if one.namespace == oldest.namespace}
-        ports = (ports & checked) or (ports & own)
+        owner = records.owner_of(address, services)
+        own = {one.endpoint_port for one in services if one.namespace == owner}
+        ports = {port for port in ports if (address, port) in checked} or ports & own
     return min(ports, default=0)
 
 

@@ -12,7 +12,7 @@ UID must come from a backup.
 
 import hashlib
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address
 
@@ -24,6 +24,7 @@ Address = IPv4Address | IPv6Address
 
 _LONGEST_RECORDED_KEY = 512
 """In bytes of JSON. It is above any real key, because 0.9.0 takes a digest for an edited key."""
+_GUEST = "Guest"
 _RESERVATION_S = 3600.0
 """How long a restored group reserves an address for a Service that does not exist."""
 _RESTORE_TIMEOUT_S = 120.0
@@ -45,6 +46,8 @@ class AddressRecord:
     ports: frozenset[str] = frozenset()
     """The Service's ports, such as ``53/UDP``, if a Service of another namespace has the address
     too. They show which of the two has asked for a port of the other."""
+    is_guest: bool = False
+    """Whether a Service of another namespace had the address first."""
 
 
 class AddressRecords:
@@ -108,6 +111,18 @@ class AddressRecords:
         agreed = [record.ports for record in self.of(service).values() if record.ports]
         return any(not service.share or _port_names(service) - ports for ports in agreed)
 
+    def owner_of(self, address: Address, users: Sequence[Service]) -> str:
+        """Return the namespace that had this address first, of those of its ``users``.
+
+        Where the records do not tell, as after an upgrade, it is that of the oldest Service.
+        """
+
+        def claim(service: Service) -> tuple[bool, bool, str, str]:
+            record = self.of(service).get(address)
+            return record is None, bool(record and record.is_guest), service.created, service.uid
+
+        return min(users, key=claim).namespace
+
     def still_kept(self) -> list[AddressRecord]:
         """Return the records from a backup whose reservation has not expired."""
         return [record for record in self.kept if self._now < record.kept_until]
@@ -122,7 +137,10 @@ class AddressRecords:
         """Return the records to store, by address, for the assignments in ``given``."""
         records = {(record.address, record.service): record for record in self.still_kept()}
         assigned = [(service, list(addresses)) for service, addresses in given]
-        across_namespaces = _shared_across_namespaces(assigned)
+        owners = {
+            address: self.owner_of(address, users)
+            for address, users in _shared_across_namespaces(assigned).items()
+        }
         for service, addresses in assigned:
             before = self.of(service)
             # The record of an address that the Service is leaving stays unchanged, because its old
@@ -134,9 +152,10 @@ class AddressRecords:
             }
             for address in addresses:
                 kept_until = before[address].kept_until if address in before else 0.0
-                ports = _port_names(service) if address in across_namespaces else frozenset()
+                ports = _port_names(service) if address in owners else frozenset()
+                is_guest = owners.get(address, service.namespace) != service.namespace
                 records[address, service.key] = AddressRecord(
-                    address, service.key, _short_key(service.share), kept_until, ports
+                    address, service.key, _short_key(service.share), kept_until, ports, is_guest
                 )
         by_address: dict[Address, list[AddressRecord]] = {}
         for record in sorted(records.values(), key=lambda record: record.service):
@@ -144,12 +163,18 @@ class AddressRecords:
         return by_address
 
 
-def _shared_across_namespaces(given: Iterable[tuple[Service, list[Address]]]) -> set[Address]:
-    namespaces: dict[Address, set[str]] = {}
+def _shared_across_namespaces(
+    given: Iterable[tuple[Service, list[Address]]],
+) -> dict[Address, list[Service]]:
+    users: dict[Address, list[Service]] = {}
     for service, addresses in given:
         for address in addresses:
-            namespaces.setdefault(address, set()).add(service.namespace)
-    return {address for address, names in namespaces.items() if len(names) > 1}
+            users.setdefault(address, []).append(service)
+    return {
+        address: services
+        for address, services in users.items()
+        if len({service.namespace for service in services}) > 1
+    }
 
 
 def _short_key(key: str) -> str:
@@ -180,6 +205,8 @@ def record_text(records: Iterable[AddressRecord], uid: str) -> str:
             entry["keptUntil"] = format_time(record.kept_until)
         if record.ports:
             entry["ports"] = " ".join(sorted(record.ports))
+        if record.is_guest:
+            entry["role"] = _GUEST
         entries.append(entry)
     return json.dumps({"uid": uid, "services": entries}, separators=(",", ":"))
 
@@ -207,6 +234,7 @@ def _read_records(group: CarpGroup) -> Iterator[AddressRecord]:
                     _short_key(str(entry.get("share", ""))),
                     kept_until or 0.0,
                     frozenset(entry.get("ports", "").split()),
+                    entry.get("role") == _GUEST,
                 )
     except (KeyError, TypeError, ValueError, AttributeError, RecursionError):
         return

@@ -11,7 +11,7 @@ from typing import Any
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import UNSERVED_CONDITION
 from carp_operator.api.outages import outage_of, read_outages
-from carp_operator.api.reasons import EventReason
+from carp_operator.api.reasons import EventReason, Reason
 from carp_operator.api.service import Service
 from carp_operator.groups.events import Event
 from carp_operator.groups.world import World
@@ -61,13 +61,24 @@ def plan_unserved(
             if before:
                 writes.append(UnservedWrite(service, None))
             continue
+        causes = (_refused_write(world.groups[name]) for name in groups if name in world.groups)
         condition = {
             "type": UNSERVED_CONDITION,
             "status": "True",
             "reason": outage.reason,
-            "message": outage.message,
+            "message": next(filter(None, causes), outage.message),
         }
         if not condition.items() <= before.items():
             condition["lastTransitionTime"] = before.get("lastTransitionTime", time)
             writes.append(UnservedWrite(service, condition))
     return writes
+
+
+def _refused_write(group: CarpGroup) -> str:
+    """Return which write keeps a group from running at all. The user of a Service cannot see it."""
+    if group.status.master:
+        return ""
+    for condition in group.status.raw.get("conditions", ()):
+        if condition.get("reason") == Reason.NOT_STORED:
+            return f"CarpGroup {group.name} has no master, because {condition.get('message')}"
+    return ""

@@ -24,6 +24,7 @@ from carp_operator.groups.world import Changes
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.metrics import Metrics
 from carp_operator.services.planner import ServicePlanner
+from carp_operator.services.unserved_conditions import plan_unserved
 from lab.fakes.manifests import carp_group
 from lab.kube.groups import INTERFACES
 from lab.kube.objects import node
@@ -473,3 +474,12 @@ async def test_refused_labels_count_only_while_the_option_is_on(enabled):
     api.refused.clear()
     assert not await labels._update_labels()
     assert not cache.world.refused
+
+
+async def test_a_service_whose_group_gets_no_key_is_told_the_reason(monkeypatch):
+    _, cache, _ = await service_with_refused("/api/v1/namespaces/kubecarp-system/secrets/kubecarp-key-lan-1")
+    outage = {"reason": "NoMaster", "message": "no member has the addresses"}
+    (group,) = cache.world.groups.values()
+    monkeypatch.setitem(group.status.raw, "unserved", [outage])
+    (write,) = plan_unserved(cache.world, (), dict.fromkeys(group.addresses, group), "2026-03-01T12:00:00Z")
+    assert "lan-1 has no master, because the API server refuses to write the key" in write.condition["message"]

@@ -196,3 +196,39 @@ def test_a_service_prefers_a_partner_in_its_own_namespace():
         world.service(name, annotations=KEY, ports=[{"port": port}])
         assert users(world) == {"ingress", "git"}
     assert world.addresses("http") == world.addresses("https") != []
+
+
+def ports_checked_at_the_address(world):
+    users(world)
+    (group,) = (one["spec"] for one in world.objects[Kind.GROUP].values() if ADDRESS in one["spec"]["addresses"])
+    return [check["httpGet"]["port"] for check in group.get("healthChecks", ()) if check["name"] == ENDPOINT_CHECK]
+
+
+def test_an_older_service_that_joins_later_is_a_guest():
+    world = ServiceWorld()
+    world.pool("lan", RANGE, shareAcrossNamespaces=True)
+    put(world, "git", {}, type="ClusterIP")
+    put(world, "ingress")
+    assert users(world) == {"ingress"}
+    put(world, "git")
+    assert users(world) == {"ingress", "git"}
+    put(world, "git", **local(31000))
+    assert ports_checked_at_the_address(world) == []
+    put(world, "ingress", **local(32000))
+    assert ports_checked_at_the_address(world) == [32000]
+
+
+def test_a_guest_does_not_steer_the_address_through_the_group_of_its_other_family():
+    world = ServiceWorld()
+    for number, agent in enumerate(world.agents.values(), 1):
+        agent.interfaces[0]["addresses"].append(f"fd77::{number}/64")
+    world.settle()
+    world.pool("lan", RANGE, "fd77::100-fd77::110", shareAcrossNamespaces=True)
+    dual_stack = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "RequireDualStack"}
+    put(world, "ingress")
+    users(world)
+    put(world, "git", KEY, **dual_stack)
+    users(world)
+    assert ADDRESS in world.addresses("git")
+    put(world, "git", KEY, **dual_stack, **local(31000))
+    assert ports_checked_at_the_address(world) == []

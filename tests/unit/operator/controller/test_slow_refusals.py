@@ -1,0 +1,49 @@
+"""A webhook that hangs for some objects delays the others by one timeout in each retry, and not in each round."""
+
+import contextlib
+from types import SimpleNamespace
+
+import pytest
+
+from carp_operator.api.refused_writes import WriteTarget, Written
+from carp_operator.controller import refusals as module
+from carp_operator.controller.cache import Cache
+from carp_operator.kube.api import ApiError
+
+
+@pytest.fixture
+def play_round(monkeypatch):
+    """Plans the statuses of three Services, and returns those that reach the API server."""
+    clock = SimpleNamespace(now=0)
+    monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    refusals, pending = module.Refusals(Cache()), list("abc")
+
+    async def play(*, is_retry, hangs_for="abc"):
+        sent = []
+
+        async def write(name):
+            sent.append(name)
+            if name in hangs_for:
+                clock.now += 10
+                raise ApiError(500, "InternalError", 'failed calling webhook "team": context deadline exceeded')
+            pending.remove(name)
+
+        refusals.begin_round(is_retry=is_retry)
+        for name in list(pending):
+            with contextlib.suppress(ApiError):
+                await refusals.write(WriteTarget(Written.SERVICE_STATUS, name), name, write)
+        refusals.end_round()
+        return "".join(sent)
+
+    return play
+
+
+async def test_the_refused_writes_take_turns_in_the_retries(play_round):
+    assert await play_round(is_retry=False) == "abc"
+    assert await play_round(is_retry=False) == ""
+    assert [await play_round(is_retry=True) for _ in range(4)] == ["a", "b", "c", "a"]
+
+
+async def test_one_success_lets_the_others_follow(play_round):
+    await play_round(is_retry=False)
+    assert await play_round(is_retry=True, hangs_for="") == "abc"
