@@ -4,10 +4,11 @@ import pytest
 
 from lab.documentation import code_blocks
 from lab.hosts.namespace import wait_until
-from lab.machines.two_hosts import COMMAND_S, PAGE, SET_VIP, START, prepared_hosts
+from lab.machines.two_hosts import COMMAND_S, SET_VIP, START, prepared_hosts
 
 pytestmark = [pytest.mark.needs("machines", "mmdebstrap", "dpkg-deb", "curl"), pytest.mark.timeout(900)]
 
+PAGE = "docs/tutorials/two-hosts.md"
 STATUS, SHOWN_STATUS, REQUEST = code_blocks(PAGE, "6. See who has the address")
 STOP_HAPROXY, START_HAPROXY = code_blocks(PAGE, "7. Stop HAProxy")
 (HAND_OVER,) = code_blocks(PAGE, "8. Move the address by hand")

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from carp_common.kernel import segments
+from carp_common.kernel import ip_rules, segments
 from lab.hosts.draining import (
     ADDRESSES,
     LOCAL,
@@ -253,7 +253,8 @@ def sequence_numbers(connection):
 
 
 @pytest.mark.slow
-def test_a_segment_outside_of_the_window_resets_no_connection(lab, clients):
+@pytest.mark.parametrize("flags", [ip_rules.ACK, ip_rules.RST], ids=["ACK", "RST"])
+def test_a_segment_outside_of_the_window_resets_no_connection(lab, clients, flags):
     a, b = start(lab, **PATIENT)
     (old,) = connect(clients, [VIP4])
     hand_over(a, b)
@@ -263,8 +264,8 @@ def test_a_segment_outside_of_the_window_resets_no_connection(lab, clients):
     sent, expected = sequence_numbers(old)
     host, port = old.getsockname()
     stray = segments.Segment(socket.inet_aton(host), port, socket.inet_aton(VIP4), 80, (sent + 2**30) % 2**32, expected)
-    lab.client.namespace.call(segments.send, 4, [stray])
-    time.sleep(0.3)
+    lab.client.namespace.call(segments.send, 4, [stray._replace(flags=flags)])
+    time.sleep(1.5)
     assert ask(old) == "a"
 
 

@@ -4,7 +4,7 @@ The answer says no more than the reports prove. The status of a group counts whi
 runs and the report of the master is current. Otherwise another node has to confirm the master.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import Enum
 from typing import NamedTuple
 
@@ -76,13 +76,13 @@ class Evidence:
         if group.master in self._silent:
             return SILENT
         doubted = self._doubted_members(group)
-        if self._has_operator and group.master not in doubted:
-            return ""
         reports = {
             name: node.groups[group.name]
             for name, node in self._snapshot.carp_nodes.items()
             if group.name in node.groups and name not in doubted
         }
+        if self._has_operator and group.master not in doubted:
+            return UNCONFIRMED if _all_miss_the_master(reports.values()) else ""
         # Only the operator can tell a dead master from a second one.
         if masters := [name for name, report in reports.items() if report.state == "Master"]:
             return "" if masters == [group.master] else UNCONFIRMED
@@ -160,6 +160,12 @@ class Evidence:
             return _State.TAKEN
         # The operator reports an outage only after some seconds, and a silent operator never does.
         return _State.UNKNOWN if _shows_new_outage(report, group) else _State.SERVED
+
+
+def _all_miss_the_master(reports: Iterable[GroupReport]) -> bool:
+    """Whether no backup hears a master. One that may not take over shows a death only so."""
+    listening = (one for one in reports if one.state == "Backup" and one.interface_state == "Up")
+    return {report.raw.get("mastersSeen") for report in listening} - {None} == {0}
 
 
 def _shows_new_outage(report: GroupReport, group: GroupSnapshot) -> bool:

@@ -149,7 +149,9 @@ class ClusterStatus:
 
         An example is ``node-1 is down for 23s; both groups have a master``.
         """
-        waiting = sorted(self.service_findings.keys() & self.without_address)
+        # Beside working groups, a Service that kubecarp was never meant to serve is only a note.
+        relevant = _failing(self.service_findings) if self.groups else self.service_findings
+        waiting = sorted(self.without_address.intersection(relevant))
         faults = [
             *self._describe_lost_nodes(),
             *self.answer.faults,

@@ -275,7 +275,7 @@ class AddressAllocator:
         if not allowed:
             message = (
                 "no CarpPool is for this Service; make one, or name one in the annotation "
-                "kubecarp.io/pool"
+                "kubecarp.io/pool, which a pool with autoAssign: false needs"
             )
             return AddressProblem(ServiceReason.NO_POOL, message)
         return sorted(allowed, key=lambda pool: (-pool.priority, pool.name))

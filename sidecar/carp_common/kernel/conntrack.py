@@ -66,8 +66,8 @@ _PROTOINFO_TCP_STATE = 1
 _PROTOINFO_TCP_FLAGS = (4, 5)  # of both directions
 _BE_LIBERAL = bytes([0x08, 0x08])  # IP_CT_TCP_FLAG_BE_LIBERAL, and the same as the mask
 _ANY_WINDOW = b"".join(attribute(kind, _BE_LIBERAL) for kind in _PROTOINFO_TCP_FLAGS)
-_ESTABLISHED_S = 5 * 86_400
-"""The default of ``nf_conntrack_tcp_timeout_established``."""
+_ADDED_S = 3600
+"""How long an entry that we add waits for a packet, which gives it the usual timeout."""
 
 
 class Direction(NamedTuple):
@@ -155,7 +155,7 @@ def add_established(netfilter: Netfilter, originals: Iterable[Direction]) -> Non
     state = attribute(_PROTOINFO_TCP_STATE, bytes([ESTABLISHED]))
     fields = (
         number(_STATUS, SEEN_REPLY | ASSURED | _CONFIRMED)
-        + number(_TIMEOUT, _ESTABLISHED_S)
+        + number(_TIMEOUT, _ADDED_S)
         + nested(_PROTOCOL_INFO, nested(_PROTOINFO_TCP, state, _ANY_WINDOW))
     )
     for original in originals:

@@ -100,7 +100,6 @@ class GroupClients:
         if not isinstance(self._phase, Master) and self._member.role().is_master:
             self.review()
         if not isinstance(self._phase, Backup):
-            self._member.drainer.observe(records)
             # Another master forwards the replies for its own clients while it lacks the addresses.
             own = self.addresses
             self._phase.observe(
@@ -111,6 +110,10 @@ class GroupClients:
         """Note that the clients of one batch of connections have closed their direction."""
         if isinstance(self._phase, Master):
             self._phase.observe(self._member.table.half_close(keys))
+
+    def note_aborted(self, keys: Sequence[bytes]) -> None:
+        """Note that this host has reset one batch of connections."""
+        self._member.drainer.note_aborted(keys)
 
     def catch_up(self) -> None:
         """Look for existing connections, because the kernel has only now begun to report."""

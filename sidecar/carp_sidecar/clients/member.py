@@ -137,8 +137,8 @@ class Drainer:
     def step_down(self, _role: Role, /, *, is_planned: bool) -> None:
         """Note that this member is no longer master."""
 
-    def observe(self, _records: Sequence[Record], /) -> None:
-        """Note the reports of this host's kernel, before the list changes."""
+    def note_aborted(self, _keys: Sequence[bytes], /) -> None:
+        """Note that this host has reset one batch of connections, which the list still has."""
 
     def receive(self, _message: Message, _reply: Callable[[Message], None], /) -> None:
         """Handle any message of another member."""

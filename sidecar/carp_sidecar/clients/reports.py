@@ -11,7 +11,7 @@ import logging
 import os
 import socket
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
@@ -93,11 +93,12 @@ def parse_reports_untrusted(datagram: bytes) -> dict[bytes, bytes]:
     return batch.records | dict.fromkeys(batch.half_closed, CLOSED)
 
 
-def parse_batch_untrusted(datagram: bytes) -> Batch:
+def parse_batch_untrusted(datagram: bytes, aborted: list[bytes] | None = None) -> Batch:
     """Return the reports of one or more consecutive datagrams from NFLOG.
 
     This never raises, and skips packets with IP options. The packet is the last attribute of a
-    message and has a fixed length, so no other attribute is read.
+    message and has a fixed length, so no other attribute is read. ``aborted`` gets the keys of the
+    connections for which this host has sent a reset.
     """
     records: dict[bytes, bytes] = {}
     half_closed: set[bytes] = set()
@@ -134,6 +135,8 @@ def parse_batch_untrusted(datagram: bytes) -> Batch:
         elif flags & _RST or hook != _PRE_ROUTING:
             records[key] = CLOSED
             ended.add(key)
+            if aborted is not None and flags & _RST and hook != _PRE_ROUTING:
+                aborted.append(key)
         elif records.get(key) != CLOSED:
             half_closed.add(key)
     return Batch(records, half_closed, {key for key in ended if records[key] != CLOSED})
@@ -155,6 +158,8 @@ class Reports:
     ) -> None:
         self._half_closed = half_closed
         self._rebuilt = rebuilt
+        self.on_aborted: Callable[[Collection[bytes]], None] | None = None
+        """Gets the connections that this host has reset, before the list changes."""
         self.has_detour = False
         """Whether the detour's rules pass packets of unknown connections on to other nodes."""
         self.problem = ""
@@ -275,7 +280,10 @@ class Reports:
         if not datagram:
             return
         if self._half_closed:
-            batch = parse_batch_untrusted(datagram)
+            aborted: list[bytes] | None = [] if self.on_aborted else None
+            batch = parse_batch_untrusted(datagram, aborted)
+            if self.on_aborted and aborted:
+                self.on_aborted(aborted)
             # The new connection must not inherit the home of the one that has ended.
             if batch.reopened:
                 self._receive(dict.fromkeys(batch.reopened, CLOSED))

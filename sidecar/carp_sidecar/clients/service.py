@@ -8,7 +8,7 @@ import asyncio
 import logging
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address
@@ -303,6 +303,7 @@ class SilentClients:
             from carp_sidecar.clients.draining.service import Draining
 
             self._rules.obsolete = []
+            self._reports.on_aborted = self._note_aborted
             self._draining = Draining(self._rules.draining_tables, self._record_routes)
         return self._draining
 
@@ -327,14 +328,23 @@ class SilentClients:
                 for start in range(0, len(group_records), MAX_RECORDS):
                     group.observe(group_records[start : start + MAX_RECORDS])
 
+    def _note_aborted(self, keys: Collection[bytes]) -> None:
+        for group, batch in self._by_group(keys):
+            group.note_aborted(batch)
+
     def _half_close(self, keys: set[bytes]) -> None:
+        for group, batch in self._by_group(keys):
+            group.observe_half_closed(batch)
+
+    def _by_group(self, keys: Collection[bytes]) -> Iterator[tuple[GroupClients, list[bytes]]]:
+        """Yield the keys with their group, in batches that fit into a message."""
         by_group: dict[GroupClients, list[bytes]] = defaultdict(list)
         for key in keys:
             if group := self._by_address.get(server_of(key)):
                 by_group[group].append(key)
         for group, group_keys in by_group.items():
             for start in range(0, len(group_keys), MAX_RECORDS):
-                group.observe_half_closed(group_keys[start : start + MAX_RECORDS])
+                yield group, group_keys[start : start + MAX_RECORDS]
 
     def _rebuilt(self) -> None:
         self._tasks.start(self._catch_up())

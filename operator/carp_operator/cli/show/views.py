@@ -179,7 +179,7 @@ def _node_section(status: ClusterStatus, snapshot: Snapshot) -> list[RenderableT
     for name, findings in status.node_findings.items():
         state = _node_state((snapshot.nodes or {})[name], snapshot.carp_nodes.get(name))
         if name in silent:
-            state = f"{silent[name].replace('Dead', 'Down')} (Kubernetes: {state})"
+            state = f"{silent[name].replace('Dead', 'Down')}(Kubernetes:{state})"
         groups = ",".join(group.name for group in status.groups if group.master == name)
         codes = ",".join(dict.fromkeys(finding.word for finding in findings))
         rows.append((styled(name, LEVEL_STYLES[worst(findings)]), state, groups, codes))

@@ -55,7 +55,7 @@ class Drain:
         self._served = Served(addresses, member.config.drain_for_s)
         self._listed = set(member.table.all_keys())
         self._ended: set[bytes] = set()
-        """The connections whose end the master has seen since the last census began."""
+        """The connections that the master has reset since the last census began."""
         self._began_at = member.now()
         self._answered_at = -math.inf
         self._probed_at = self._began_at
@@ -74,7 +74,7 @@ class Drain:
         self._served = self._served._replace(master=master)
 
     def note_ended(self, keys: Iterable[bytes]) -> None:
-        """Note that the master has seen a reset for these connections."""
+        """Note that the master has reset these connections."""
         if len(self._ended) < MAX_CONNECTIONS:
             self._ended.update(keys)
 
@@ -135,11 +135,14 @@ class Drain:
 
     async def _count(self) -> None:
         """Count the connections again and again, and close those that have lost their client."""
+        is_first = True
         while not self._is_empty:
             is_complete = self._member.now() > self._began_at + _HANDSHAKE_S
             ended = self._ended
             self._ended = set()
-            if not (found := await self._find(is_first=self.keys is None)):
+            found = await self._find(is_first=is_first)
+            is_first = False
+            if not found:
                 continue
             self.keys = [*found.sockets, *found.translated]
             self._is_empty = is_complete and not self.keys

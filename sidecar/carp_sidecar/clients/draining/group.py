@@ -16,7 +16,7 @@ from carp_sidecar.clients.draining.state import Passed, Tracked
 from carp_sidecar.clients.draining.timing import patience_s
 from carp_sidecar.clients.member import Drainer, Member, Role
 from carp_sidecar.clients.stream import Kind, Message
-from carp_sidecar.clients.table import Record, server_of
+from carp_sidecar.clients.table import CLOSED, server_of
 from carp_sidecar.clients.tasks import select
 from carp_sidecar.clients.upstream import Upstream
 
@@ -89,12 +89,12 @@ class GroupDrainer(Drainer):
         if others := {address for address in member.addresses if not self.keeps(address)}:
             member.tasks.start(self._count_undrained(member.table.all_keys(), others))
 
-    def observe(self, records: Sequence[Record]) -> None:
+    def note_aborted(self, keys: Sequence[bytes]) -> None:
         if not self._passings:
             return
         table = self._member.table
         # Without this, a former master would keep the socket, and its server the client's locks.
-        if ended := [one for one in records if not one[1] and table.was_inherited(one[0])]:
+        if ended := [(key, CLOSED) for key in keys if table.was_inherited(key)]:
             for passing in self._passings.values():
                 passing.send(Message(Kind.RESET, ended))
 

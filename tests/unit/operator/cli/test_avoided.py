@@ -32,7 +32,7 @@ def test_an_avoided_member_is_neither_successor_nor_a_second_master(state):
     code, shown, _ = run(api, "status", "--check")
     assert code == 1
     assert re.search(r"node-a +1h +node-c +2/3 +Avoided\n", shown)
-    assert re.search(rf"node-b +{state.replace('Dead', 'Down')} \(Kubernetes: Ready\) +- +Avoided\n", shown)
+    assert re.search(rf"node-b +{state.replace('Dead', 'Down')}\(Kubernetes:Ready\) +- +Avoided\n", shown)
     assert ("those that depended on it may have been reset" in shown) is (state == "Dead")
     text = run(api, "describe", "web")[1]
     assert "Successor:     node-c\n" in text

@@ -92,7 +92,7 @@ def test_a_dead_node_is_explained_once(is_ready, state):
     api = after_a_death(node("node-a", ready=is_ready))
     assert first_line(api) == "node-a is down for 23s; both groups have a master"
     text = shown(api)
-    assert f"node-a   Down (Kubernetes: {state})   " in text
+    assert f"node-a   Down(Kubernetes:{state})   " in text
     assert [line for line in text.splitlines() if "; check" in line or "responding" in line] == [
         (
             "node-a   it stopped answering node-b 23s ago, so new connections avoid its pods, and those that depended "
@@ -134,7 +134,7 @@ def test_a_death_that_takes_the_last_backup_says_so():
 def test_a_node_that_still_reports_is_not_called_down():
     api = after_a_death(reporting("node-a", heartbeat={"time": ago(5), "periodSeconds": 60}))
     assert first_line(api).startswith("node-a is cut off from the other nodes for 23s; ")
-    assert "CutOff (Kubernetes: Ready)" in shown(api)
+    assert "CutOff(Kubernetes:Ready)" in shown(api)
 
 
 def test_a_silent_master_is_never_named_without_a_mark():
@@ -298,3 +298,17 @@ def test_a_split_is_named_although_one_master_answers_no_ping():
     assert first_line(api) == (
         "node-a is cut off from the other nodes for 23s; web has several masters, so clients may fail"
     )
+
+
+@pytest.mark.parametrize("seen, is_known", [((0, 0), False), ((0, None), False), ((0, 1), True), ((None, None), True)])
+def test_a_master_that_no_backup_hears_is_not_believed(seen, is_known):
+    reports = [report("web", mastersSeen=count) for count in seen]
+    for one in reports:
+        if one["mastersSeen"] is None:
+            del one["mastersSeen"]
+    line = first_line(cluster(*map(reporting, NODES[1:], reports)))
+    assert line.startswith("web has a master" if is_known else "it is unknown whether web is served")
+
+
+def test_a_service_for_which_there_is_no_pool_does_not_lead_the_line():
+    assert first_line(cluster(service("ingress"))).startswith("web has a master")

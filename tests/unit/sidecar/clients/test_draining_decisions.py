@@ -14,7 +14,7 @@ from carp_sidecar.clients.draining.rules import MAX_FORMER_MASTERS
 from carp_sidecar.clients.draining.state import Passed, Served, Tracked
 from carp_sidecar.clients.draining.timing import REPEAT_S
 from carp_sidecar.clients.stream import Kind, Message
-from carp_sidecar.clients.table import CLOSED, client_of, server_of
+from carp_sidecar.clients.table import client_of, server_of
 from unit.sidecar.clients.fake_members import CONFIG, LOCAL6, POD, V4, V6, members, on_virtual_clock
 
 DRAINING = replace(CONFIG, drain_for_s=60)
@@ -183,7 +183,7 @@ async def test_the_next_master_is_asked_as_soon_as_it_answers():
 async def test_a_connection_that_the_master_has_reset_is_closed():
     a, b = await draining_members()
     await hand_over(a, b)
-    b.group.observe([(V4, CLOSED), (POD, CLOSED)])
+    b.group.note_aborted([V4, POD])
     await asyncio.sleep(1)
     assert (a.sockets, a.kernel.translated, status(a, "state", "reset")) == ({V6, LOCAL6}, set(), ("Draining", 2))
 
