@@ -107,6 +107,25 @@ def test_each_kind_of_planned_move_drains(lab, clients, move):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("move", ["preemption", "demote"])
+def test_a_member_that_takes_over_as_it_starts_resets_no_connection(lab, move):
+    answering.serve(lab, lab["a"], lab["b"])
+    a, b = start(lab, addresses=LOCAL, preemption={"enabled": move == "preemption"}, **PATIENT)
+    a.stop()
+    wait_master(b)
+    if move == "demote":
+        b.request("demote", group="web")
+    with MixedClients(lab.client.namespace, LOCAL) as traffic:
+        time.sleep(1)
+        a.start()
+        wait_master(a, b)
+        time.sleep(2)
+        records = traffic.finish(5)
+    assert records
+    assert [record for record in records if record.error] == []
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("virtual_mac", [True, False], ids=["Virtual", "Interface"])
 def test_the_former_master_does_not_claim_the_addresses_and_accepts_no_connection(lab, clients, virtual_mac):
     a, b = start(lab, virtual_mac=virtual_mac, **PATIENT)

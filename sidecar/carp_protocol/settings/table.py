@@ -527,7 +527,7 @@ GROUP = Table(
         "How long a former master keeps serving its open TCP connections after a planned move. "
         "New connections go to the new master at once. It switches conntrack on, and needs a "
         "switch that does not filter source addresses. Services do not need it.",
-        left_out="off",
+        left_out="0s, which switches it off",
         dispensable=True,
         caveats=caveats.WITHOUT_DRAINING,
     ),

@@ -205,12 +205,13 @@ class SilentClients:
         if not config.drain_for_s:
             return None
         caveat = draining_caveat(config)
+        reason = f"the setting {caveat.message}" if caveat else self.status(config)["reason"]
         return {
             "state": DrainingState.OFF,
             "connections": 0,
             "remaining_s": 0,
             "reset": 0,
-            "reason": f"the setting {caveat.message}" if caveat else self.status(config)["reason"],
+            "reason": "the group is starting or stopping" if reason == _NOT_STARTED else reason,
         }
 
     def backups(self, name: str) -> Backups | None:

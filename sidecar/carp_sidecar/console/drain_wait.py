@@ -43,14 +43,24 @@ def _groups_to_wait_for(groups: Mapping[str, GroupStatus]) -> Iterator[str]:
     """Yield the groups with connections here. Raises CommandFailed if one would reset them."""
     for name, group in groups.items():
         draining = group.get("draining")
-        why = draining["reason"] if draining else "it has no drain_for in the configuration"
-        if group["state"] == "MASTER" and why:
+        if group["state"] == "MASTER" and (why := _why_not_drain(group)):
             raise CommandFailed(
                 f"nothing was moved, because group {name} cannot drain: {why}; "
                 "without --drain, the move resets its connections"
             )
         if draining and draining["state"] in (DrainingState.SERVING, DrainingState.DRAINING):
             yield name
+
+
+def _why_not_drain(master: GroupStatus) -> str:
+    if "draining" not in master:
+        return "it has no drain_for in the configuration"
+    if reason := master["draining"]["reason"]:
+        return reason
+    clients = master.get("client_list")
+    if clients and clients["state"] == "Unshared":
+        return f"it needs the list of clients, and {clients['reason']}"
+    return ""
 
 
 def _wait(
@@ -84,7 +94,10 @@ def _draining_of(groups: Mapping[str, GroupStatus], names: list[str]) -> dict[st
 
 def _describe_result(draining: DrainingStatus) -> str:
     if draining["state"] == DrainingState.SERVING:
-        return "this host is master, so its connections still need it; no other host took over"
+        return (
+            "this host is master, so its connections still need it; "
+            "no other host took over, or the address has come back"
+        )
     if draining["state"] == DrainingState.OFF:
         return f"the draining has ended, because {draining['reason']}"
     return describe_draining(draining) or "all connections have finished"

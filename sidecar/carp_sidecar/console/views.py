@@ -8,12 +8,14 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from carp_common.output import printable
-from carp_common.status.notes import Level, Note, notes_of
+from carp_common.status.notes import Level, Note, describe_draining, notes_of
 from carp_common.status.sidecar import (
     AdvertCounts,
     CheckStatus,
     ClientListStatus,
     DemotionStatus,
+    DrainingState,
+    DrainingStatus,
     FenceStatus,
     GroupStatus,
     PeerStatus,
@@ -205,6 +207,15 @@ def _clients_detail(clients: ClientListStatus) -> str:
     return f"no list: {clients['reason']}"
 
 
+def _draining_detail(draining: DrainingStatus) -> str:
+    """Describe what a planned move would do with the open connections, or what the last one did."""
+    if draining["state"] in (DrainingState.DRAINING, DrainingState.IDLE):
+        return describe_draining(draining) or "no connection needs this host"
+    if draining["reason"]:
+        return f"a planned move resets the open connections, because {draining['reason']}"
+    return "the open connections continue here after a planned move"
+
+
 def missing_client_lists(status: SidecarStatus) -> list[str]:
     """Return a line for each reason why silent clients may not be woken."""
     names: dict[tuple[str, str], list[str]] = {}
@@ -305,6 +316,8 @@ def group_detail(status: SidecarStatus, group: GroupStatus) -> list[str]:
         facts.append(("Reset after", "Never" if limit_s is None else f"{limit_s:g}s"))
         facts.append(("Clients", _clients_detail(group["client_list"])))
         facts += [("Unprotected", text) for text in group["client_list"].get("unprotected", ())]
+    if "draining" in group:
+        facts.append(("Draining", _draining_detail(group["draining"])))
     lines = [f"{name + ':':<14}{printable(value)}" for name, value in facts]
     lines += _section(
         f"Addresses ({held} of {len(group['addresses'])} held)",

@@ -22,6 +22,7 @@ from carp_protocol.effects import State
 from carp_protocol.election.ownership import AddressState
 from carp_protocol.election.timing import first_start_delay_s
 from carp_protocol.fitness import Fitness
+from carp_protocol.settings.caveats import drains
 from carp_protocol.settings.config import GroupConfig, HostPorts, MacAddress, NodePorts, PeerMode
 from carp_sidecar.group.addresses import Addresses
 from carp_sidecar.group.carriers import CARRIER, CarrierMonitor
@@ -527,15 +528,16 @@ class Placement:
         """Return whether the group may not start yet. If so, schedule another check.
 
         A group that closes host ports or NodePorts starts only when the rules for that are in
-        place. But if nftables is blocked for long, it starts without them, because serving matters
-        more.
+        place. So does one that drains, because it may take over at once, and must then hold. But if
+        nftables is blocked for long, it starts without them, because serving matters more.
         """
         group = self._group
         config = group.config
         if self._has_started:
             return False
         all_open = config.host_ports is HostPorts.OPEN and config.node_ports is NodePorts.OPEN
-        lacks_rules = not all_open and group.services.fence.is_writing(config.name)
+        needs_rules = not all_open or drains(config)
+        lacks_rules = needs_rules and group.services.fence.is_writing(config.name)
         wait_s = _RULES_TIMEOUT_S if lacks_rules else 0.0
         if self.is_new_everywhere:
             wait_s = max(wait_s, first_start_delay_s(group.engine.rank))

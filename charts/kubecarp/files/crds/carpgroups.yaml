@@ -576,7 +576,7 @@ spec:
                 maxLength: 16
                 description: 'How long a former master keeps serving its open TCP connections after a planned move. New connections
                   go to the new master at once. It switches conntrack on, and needs a switch that does not filter source addresses.
-                  Services do not need it. Default: off.'
+                  Services do not need it. Default: 0s, which switches it off.'
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
               interface:
                 type: object

@@ -6,9 +6,11 @@ from types import SimpleNamespace
 import pytest
 
 from carp_sidecar.cli import main
-from carp_sidecar.console import drain_wait
+from carp_sidecar.console import drain_wait, views
 from unit.fake_daemon import group_status
 from unit.sidecar.served_daemon import MASTER, Served
+
+UNSHARED = {"state": "Unshared", "reason": "no backup has it", "connections": 2}
 
 
 def web(state, **fields):
@@ -73,6 +75,7 @@ def test_anything_but_finished_connections_fails(demote, end, words):
         (web("Off", reason="of a hook"), "of a hook"),
         (web("Serving", reason="of a check"), "of a check"),
         (group_status("web", state="MASTER"), "it has no drain_for"),
+        (web("Serving") | {"client_list": UNSHARED}, "it needs the list of clients, and no backup has it"),
     ],
 )
 def test_a_master_that_would_reset_its_connections_is_not_demoted(demote, group, why):
@@ -90,3 +93,17 @@ def test_with_json_the_progress_goes_to_stderr(demote):
     code, out, err = demote(web("Draining", connections=2), web("Idle"), options=["-o", "json"])
     assert (code, json.loads(out)["ok"]) == (0, True)
     assert "2 connections still need" in err
+
+
+@pytest.mark.parametrize(
+    "group, line",
+    [
+        (web("Serving"), "the open connections continue here after a planned move"),
+        (web("Off", reason="of a hook"), "a planned move resets the open connections, because of a hook"),
+        (web("Draining", connections=2), "2 connections still need this host"),
+        (web("Idle", reset=3, reason="of a filter"), "3 connections were reset, because of a filter"),
+        (web("Idle"), "no connection needs this host"),
+    ],
+)
+def test_the_detailed_status_says_what_becomes_of_the_connections(group, line):
+    assert f"Draining:     {line}" in views.group_detail({"node": "a"}, group)
