@@ -15,9 +15,9 @@ def queries(monkeypatch):
     given = {}
     start = NoClients.__init__
 
-    def record(clients, owner, role_of, lacks):
+    def record(clients, owner, role_of, lacks, *others):
         given[kernel().name] = role_of, lacks
-        start(clients, owner, role_of, lacks)
+        start(clients, owner, role_of, lacks, *others)
 
     monkeypatch.setattr(NoClients, "__init__", record)
     return given

@@ -427,7 +427,7 @@ class Note(StrEnum):
     docs/how-to/control-plane.md#reset-or-replace-a-node."""
     DRAINING = "Draining"
     """The node finishes the connections of a group with ``drainFor``. Remedy: Before you switch it
-    off, run ``kubectl carp drain --wait``."""
+    off, run ``kubectl carp drain --wait NODE``."""
     MAINTENANCE = "Maintenance"
     """You have taken the node out of service."""
     CORDONED = "Cordoned"

@@ -4,6 +4,7 @@ Scripts depend on these documents, so a field may be added, but never renamed or
 manual's reference of commands describes them.
 """
 
+import json
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 
@@ -26,7 +27,8 @@ def as_text(document: object, output: str) -> str:
     """Serialize a document. ``output`` is ``json`` or ``yaml``."""
     if output == "json":
         return json_text(document, indent=2) + "\n"
-    return yaml.safe_dump(document, sort_keys=False, allow_unicode=True, width=120)
+    plain = json.loads(json.dumps(document))  # YAML has no representation for an enum.
+    return yaml.safe_dump(plain, sort_keys=False, allow_unicode=True, width=120)
 
 
 def status_document(verdict: ClusterStatus, snapshot: Snapshot) -> Json:

@@ -41,7 +41,7 @@ def pool_says(cluster, name="lan"):
 
 
 @pytest.mark.parametrize(
-    "typo, said", [(NO_NODE, "3 nodes not selected"), (NO_INTERFACE, "3 nodes without an interface etho")]
+    "typo, said", [(NO_NODE, "role=lb matches no node"), (NO_INTERFACE, "3 nodes without an interface etho")]
 )
 def test_a_typing_error_in_a_pool_takes_no_service_offline(typo, said):
     cluster = start()

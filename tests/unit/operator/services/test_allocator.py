@@ -232,7 +232,8 @@ def test_the_open_pools_are_tried_by_priority_and_name_and_a_named_pool_alone():
             "",
             AddressProblem(
                 ServiceReason.NO_POOL,
-                "no CarpPool is for this Service; make one, or name one in the annotation kubecarp.io/pool",
+                "no CarpPool is for this Service; make one, or name one in the annotation kubecarp.io/pool, "
+                "which a pool with autoAssign: false needs",
             ),
         ),
     },

@@ -27,7 +27,8 @@ def full_status() -> dict[str, object]:
     master = group_status(
         "uplink", state="MASTER", master={"source": "10.0.0.1", "local": True, "advert_age_s": 0.0}, interface=None
     )
-    return status_document(group_status(health_checks=checks, hook_failure=""), master)
+    draining = {"state": "Draining", "connections": 2, "remaining_s": 9, "reset": 0, "reason": ""}
+    return status_document(group_status(health_checks=checks, hook_failure="", draining=draining), master)
 
 
 def samples(
