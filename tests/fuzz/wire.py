@@ -84,7 +84,7 @@ def genuine(mode: Mode) -> tuple[bytes, ...]:
             said += packets
             for packet in packets:
                 other.hear(packet, one.number)
-    return (*said, *(packet for _, packet in master.advance(3)), master.engine.presigned_bow_out())
+    return (*said, *(packet for _, packet in master.advance(3)), *master.engine.presigned_bow_outs(master.now))
 
 
 def strict_payloads() -> Iterable[bytes]:
