@@ -83,6 +83,10 @@ class Refusals:
             raise
         if known and known.is_slow:  # The webhook may be back, so the others need not wait.
             self._postponed = set()
+            # Parallel writers have skipped some of them already, so the next round tries those.
+            self._refusals = {
+                other: refusal._replace(is_slow=False) for other, refusal in self._refusals.items()
+            }
         self._forget(target)
 
     def _forget(self, target: WriteTarget) -> None:

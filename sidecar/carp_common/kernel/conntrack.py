@@ -66,8 +66,8 @@ _PROTOINFO_TCP_STATE = 1
 _PROTOINFO_TCP_FLAGS = (4, 5)  # of both directions
 _BE_LIBERAL = bytes([0x08, 0x08])  # IP_CT_TCP_FLAG_BE_LIBERAL, and the same as the mask
 _ANY_WINDOW = b"".join(attribute(kind, _BE_LIBERAL) for kind in _PROTOINFO_TCP_FLAGS)
-_ADDED_S = 3600
-"""How long an entry that we add waits for a packet, which gives it the usual timeout."""
+_ADDED_S = 5 * 24 * 3600
+"""The timeout of an entry that we add: the kernel's default for an established connection."""
 
 
 class Direction(NamedTuple):

@@ -170,10 +170,13 @@ def _unreported_exclusions(group: GroupStatus) -> set[str]:
     """Return the names of the demotions that exclude this host, and have no fault of their own.
 
     A backup cannot know whether it is the only one, and its master may know nothing of it. So each
-    exclusion is a fault, except that of a replica, which joins the election when it is promoted.
+    exclusion is a fault, except that of a replica, which joins the election when it is promoted,
+    and that of a check that has just started.
     """
-    failing = (check["name"] for check in group["health_checks"] if _is_at_fault(check, group))
-    skipped = {f"health/{name}" for name in (*failing, PRIMARY_CHECK)}
+    checks = group["health_checks"]
+    failing = (check["name"] for check in checks if _is_at_fault(check, group))
+    pending = (check["name"] for check in checks if check["passing"] is None)
+    skipped = {f"health/{name}" for name in (*failing, *pending, PRIMARY_CHECK)}
     reasons = group["demotion"]["reasons"]
     return {reason["name"] for reason in reasons if reason["amount"] is None} - skipped
 

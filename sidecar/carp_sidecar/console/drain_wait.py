@@ -21,8 +21,12 @@ def move_and_drain(arguments: Namespace, move: Callable[[Namespace], int]) -> in
     Return 1 if an address stays here, or if a connection had to be reset.
     """
     with Client(arguments.socket) as client:
-        names = list(_groups_to_wait_for(groups_of(client, arguments.group)))
-    if code := move(arguments):
+        groups = groups_of(client, arguments.group)
+    names = list(_groups_to_wait_for(groups))
+    # After Ctrl-C, the same command resumes the wait, although only a master can hand over.
+    has_moved = bool(names) and all(group["state"] != "MASTER" for group in groups.values())
+    is_resumed = has_moved and arguments.command == "handover"
+    if not is_resumed and (code := move(arguments)):
         return code
     # A script that has asked for JSON parses all of stdout.
     output = sys.stderr if arguments.output == "json" else sys.stdout

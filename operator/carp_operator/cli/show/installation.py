@@ -1,5 +1,7 @@
 """Says in one line which version is installed, and whether its programs run. No IO."""
 
+import re
+
 from carp_operator.cli.snapshot import Snapshot
 from carp_operator.cli.text import format_duration, listed
 from carp_operator.groups.doubts import Effect
@@ -20,10 +22,15 @@ def installation_line(snapshot: Snapshot, now: float) -> str:
     # The label is that of the chart, whose image a user can replace.
     versions = {node.agent_version for node in running} - {""}
     versions = versions or {workload.version for workload in snapshot.workloads} - {""}
-    name = f"kubecarp {listed(sorted(versions))}".strip()
+    name = f"kubecarp {listed(sorted(versions, key=_version_key))}".strip()
     total = max(len(known), snapshot.agents.wanted if snapshot.agents else 0)
     operator = _describe_operator(snapshot, now, has_silent_hosts=bool(silent))
     return f"{name}: {operator}, and {len(running)} of {total} agents report"
+
+
+def _version_key(version: str) -> tuple[list[tuple[int, str]], str]:
+    """Return a key that sorts 0.9.0 before 0.10.0."""
+    return [(len(number), number) for number in re.findall(r"\d+", version)], version
 
 
 def _describe_operator(snapshot: Snapshot, now: float, *, has_silent_hosts: bool) -> str:

@@ -99,6 +99,7 @@ class Census:
                     self._thread, in_slices, self._loop, _search, addresses, fresh
                 )
             except OSError:
+                self._fresh |= fresh
                 return None
             finally:
                 now = self._loop.time()

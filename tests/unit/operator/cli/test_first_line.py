@@ -261,6 +261,7 @@ def test_an_operator_without_replicas_is_told_how_to_come_back():
         ([lease(silent_s=12)], "kubecarp 0.9.0: the operator was last seen 12s ago, and 3 of 3 agents report"),
         ([agents(wanted=4)], "and 3 of 4 agents report"),
         ([reporting("node-c", agent={"version": "0.8.0"})], "kubecarp 0.8.0 and 0.9.0: the operator runs"),
+        ([reporting("node-c", agent={"version": "0.10.0"})], "kubecarp 0.9.0 and 0.10.0: the operator runs"),
     ],
 )
 def test_the_status_shows_the_version_and_what_runs(bodies, line):

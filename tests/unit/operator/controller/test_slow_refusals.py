@@ -1,5 +1,6 @@
 """A webhook that hangs for some objects delays the others by one timeout in each retry, and not in each round."""
 
+import asyncio
 import contextlib
 from types import SimpleNamespace
 
@@ -18,20 +19,27 @@ def play_round(monkeypatch):
     monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: clock.now))
     refusals, pending = module.Refusals(Cache()), list("abc")
 
-    async def play(*, is_retry, hangs_for="abc"):
+    async def play(*, is_retry, hangs_for="abc", at_once=False):
         sent = []
 
         async def write(name):
             sent.append(name)
+            await asyncio.sleep(0)
             if name in hangs_for:
                 clock.now += 10
                 raise ApiError(500, "InternalError", 'failed calling webhook "team": context deadline exceeded')
             pending.remove(name)
 
-        refusals.begin_round(is_retry=is_retry)
-        for name in list(pending):
+        async def attempt(name):
             with contextlib.suppress(ApiError):
                 await refusals.write(WriteTarget(Written.SERVICE_STATUS, name), name, write)
+
+        refusals.begin_round(is_retry=is_retry)
+        if at_once:
+            await asyncio.gather(*map(attempt, list(pending)))
+        else:
+            for name in list(pending):
+                await attempt(name)
         refusals.end_round()
         return "".join(sent)
 
@@ -47,3 +55,9 @@ async def test_the_refused_writes_take_turns_in_the_retries(play_round):
 async def test_one_success_lets_the_others_follow(play_round):
     await play_round(is_retry=False)
     assert await play_round(is_retry=True, hangs_for="") == "abc"
+
+
+async def test_the_writes_that_parallel_writers_have_skipped_follow_in_the_next_round(play_round):
+    await play_round(is_retry=False)
+    assert await play_round(is_retry=True, hangs_for="", at_once=True) == "a"
+    assert await play_round(is_retry=True, hangs_for="", at_once=True) == "bc"

@@ -7,6 +7,7 @@ from ipaddress import ip_address
 
 import pytest
 
+from carp_sidecar.clients.draining import census
 from carp_sidecar.clients.draining.census import Connections
 from carp_sidecar.clients.draining.drain import Shared
 from carp_sidecar.clients.draining.group import GroupDrainer
@@ -230,3 +231,21 @@ async def test_a_master_agrees_only_as_long_as_it_has_a_ttl_for_another_former_m
         for host in range(MAX_FORMER_MASTERS + 1):
             member.group._member.drainer.receive(Message(Kind.DRAIN, home=bytes([10, 0, 0, host])), replies.append)
     assert replies == [Message(Kind.PASSING, home=a.role.own_addresses[0])] * MAX_FORMER_MASTERS
+
+
+async def test_the_connections_are_prepared_again_after_a_search_has_failed(monkeypatch):
+    prepared = []
+
+    def search(addresses, fresh):
+        prepared.append(set(fresh))
+        if len(prepared) == 1:
+            raise OSError
+        return {address: census.Connections() for address in addresses}
+
+    monkeypatch.setattr(census, "_search", search)
+    searches = census.Census()
+    assert await searches.take([b"1234"], is_first=True) is None
+    for _ in range(2):
+        assert await searches.take([b"1234"], is_last=True) is not None
+    searches.close()
+    assert prepared == [{b"1234"}, {b"1234"}, set()]

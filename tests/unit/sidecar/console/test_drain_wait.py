@@ -24,7 +24,7 @@ def demote(tmp_path, capsys, monkeypatch):
     """Runs the command against a daemon whose group has the next of these statuses after each pause."""
     served = Served(tmp_path / "control.sock")
 
-    def run(first, *later, options=()):
+    def run(first, *later, options=(), command="demote"):
         now, coming = [0.0], list(later)
 
         def sleep(seconds):
@@ -34,7 +34,7 @@ def demote(tmp_path, capsys, monkeypatch):
 
         monkeypatch.setattr(drain_wait, "time", SimpleNamespace(monotonic=lambda: now[0], sleep=sleep))
         served.daemon.document["groups"] = [first]
-        code = main(["demote", "web", "--drain", "--socket", str(served.path), *options])
+        code = main([command, "web", "--drain", "--socket", str(served.path), *options])
         return code, *capsys.readouterr()
 
     yield run
@@ -82,6 +82,12 @@ def test_a_master_that_would_reset_its_connections_is_not_demoted(demote, group,
     code, out, err = demote(group)
     assert (code, out) == (1, "")
     assert f"nothing was moved, because group web cannot drain: {why}" in err
+
+
+def test_a_second_handover_resumes_the_wait(demote):
+    code, out, _ = demote(web("Draining", connections=2), web("Idle"), command="handover")
+    lines = ["web: 2 connections still need this host, for at most 1m30s", "web: all connections have finished"]
+    assert (code, out.splitlines()) == (0, lines)
 
 
 def test_the_resets_of_an_earlier_move_do_not_count(demote):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_common.status.notes import has_fault
+from carp_common.status.notes import Level, has_fault, notes_of
 from carp_protocol.effects import Reason
 from carp_sidecar.console.tables import clean, format_duration, format_interval, format_table, truncate
 from carp_sidecar.console.views import change_line, group_detail, paint_status, status_table
@@ -238,6 +238,15 @@ def test_refused_configuration_names_its_problems() -> None:
 
 def test_address_conflict_names_the_other_host() -> None:
     assert "02:00:00:00:00:01" in describe_change({"event": "address-conflict", "mac": "02:00:00:00:00:01"})
+
+
+@pytest.mark.parametrize("passing, is_fault", [(None, False), (True, True)])
+def test_a_check_that_has_no_result_yet_excludes_the_host_without_a_fault(passing, is_fault) -> None:
+    group = group_status(
+        demotion={"total": 0, "excluded": True, "reasons": [{"name": "health/web", "amount": None}]},
+        health_checks=[{"name": "web", "passing": passing, "message": "", "consecutive": 0}],
+    )
+    assert any(note.level is Level.FAULT for note in notes_of(group)) is is_fault
 
 
 def test_the_status_has_words_in_place_of_codes() -> None:
