@@ -262,7 +262,7 @@ def test_doctor_and_a_condition_name_what_other_programs_do_wrong(agents, api, k
 def test_kubectl_asks_the_plugin_for_completion(kubectl: Kubectl) -> None:
     """Names from the cluster are left to the unit tests, because a busy machine can exceed their timeout of 2 s."""
     assert kubectl.run("__complete", "carp", "des")[1].splitlines() == [
-        "describe\tshow everything about one group",
+        "describe\tshow everything about one group or pool",
         ":4",
     ]
 
