@@ -21,8 +21,11 @@ def containers_of(node):
 
 def used_s(pids):
     """Return the processor time of all threads of these processes."""
-    threads = (path for pid in pids for path in Path(f"/proc/{pid}/task").glob("*/schedstat"))
-    return sum(int(path.read_text().split()[0]) for path in threads) / 1e9
+    used_ns = 0
+    for path in (path for pid in pids for path in Path(f"/proc/{pid}/task").glob("*/schedstat")):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # The thread has just ended.
+            used_ns += int(path.read_text().split()[0])
+    return used_ns / 1e9
 
 
 def memory_mb(pids):
