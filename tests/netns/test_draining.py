@@ -13,6 +13,7 @@ from lab.hosts.draining import (
     LOCAL,
     PATIENT,
     PUBLISHED,
+    add_container,
     ruleset,
     running_servers,
     start,
@@ -223,6 +224,29 @@ def test_several_former_masters_drain_and_a_death_costs_only_its_own_connections
     of_c = old[8:12] + old[16:]
     assert [ask(one) for one in of_c] == ["ConnectionResetError"] * 8
     assert answers(one for one in old if one not in of_c) == "aaAAbbBBaaAA"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("origin", ["a", "A"], ids=["program", "routed container"])
+def test_a_former_master_does_not_take_the_connections_of_its_own_clients_for_served(lab, origin):
+    answering.serve(lab, lab["a"], lab["b"], lab["c"])
+    add_container(lab, "a")
+    lab["a"].namespace.run("nft", "delete table inet docker")
+    lab["a"].namespace.sysctl("net.ipv4.conf.all.rp_filter", 1)
+    for name in "bc":
+        routes = {"172.17.0.0/24": lab["a"].address(4), "fd17::/64": lab["a"].address(6)}
+        lab[name].namespace.ip(*(f"route add {subnet} via {gateway}" for subnet, gateway in routes.items()))
+    a, b, c = start(lab, 3, addresses=LOCAL, reset_after="6s")
+    with Clients(lab.client.namespace) as outside, Clients(lab[origin].namespace) as on_a:
+        old = connect(outside, LOCAL)
+        hand_over(a, b, to=b.host.address())
+        for family in "ip", "ip6":
+            wait_in_ruleset(a.host, f"{family} daddr != @served")
+        own = connect(on_a, LOCAL)
+        hand_over(b, c, to=c.host.address())
+        assert answers(old + own) == "aabb"
+        lab.kill(b.host)
+        assert [ask(one) for one in own] == ["ConnectionResetError"] * 2
 
 
 @pytest.mark.slow

@@ -159,6 +159,11 @@ def _reflect_probes(
 def _send_back(
     table: nft.Table, version: ip.Version, served: Sequence[Served], copier: ip.Copier
 ) -> Iterator[bytes]:
+    # Conntrack also knows the connections of this host's programs and containers to other masters.
+    # nft: ip ttl 9-31 fib saddr type local goto unknown
+    yield table.rule("received", _is_passed(version), ip.is_from_local(), nft.goto("unknown"))
+    # nft: ip ttl 9-31 ct label 119 goto unknown
+    yield table.rule("received", _is_passed(version), ip.has_label(_NEWER), nft.goto("unknown"))
     for one in served:
         action = _send_to(one.master, copier) if one.master else ip.DROP
         for address in one.addresses:
