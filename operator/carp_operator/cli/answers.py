@@ -83,7 +83,7 @@ class Evidence:
         }
         if self._has_operator and group.master not in doubted:
             return UNCONFIRMED if _all_miss_the_master(reports.values()) else ""
-        # Only the operator can tell a dead master from a second one.
+        # Only the operator can distinguish a dead master from a second one.
         if masters := [name for name, report in reports.items() if report.state == "Master"]:
             return "" if masters == [group.master] else UNCONFIRMED
         is_heard = any(one.master_source and not one.master_is_local for one in reports.values())
@@ -92,7 +92,10 @@ class Evidence:
     def answer(
         self, groups: Sequence[GroupSnapshot], findings: Mapping[str, Sequence[Finding]]
     ) -> Answer:
-        """Say which of these groups are served."""
+        """Say which of these groups are served.
+
+        A Service without a ready pod is named instead of its group, which may serve other Services.
+        """
         by_state: dict[_State, list[GroupSnapshot]] = {state: [] for state in _State}
         for group in groups:
             by_state[self._state(group, findings[group.name])].append(group)
@@ -120,6 +123,11 @@ class Evidence:
         }
 
     def _state(self, group: GroupSnapshot, findings: Sequence[Finding]) -> _State:
+        """Return whether a group is served, from its findings and its master.
+
+        The order matters. An outage in the conditions counts only if they are current, because a
+        new master may have taken over since the operator wrote them.
+        """
         codes = {finding.word for finding in findings}
         down = {finding.word for finding in findings if finding.level is Level.DOWN}
         if _unserved_services(group):

@@ -37,7 +37,10 @@ def find_lost_nodes(
     node_findings: Mapping[str, tuple[Finding, ...]],
     now: float,
 ) -> tuple[LostNode, ...]:
-    """Return the lost nodes among the members of ``groups`` and the nodes with findings."""
+    """Return the lost nodes among the members of ``groups`` and the nodes with findings.
+
+    A later source replaces an earlier one, so that each node appears once, in the most exact words.
+    """
     members = [member for group in groups for member in group.members]
     lost = {
         member.node: LostNode(member.node, "silent")

@@ -155,7 +155,7 @@ def unaffected_nodes(
 def stored_doubts(reason: str, message: str) -> list[Doubt]:
     """Return the doubt that an item of ``status.members`` shows, or an empty list.
 
-    Two doubts share a reason code, and their messages tell them apart.
+    Two doubts share a reason code, and their messages distinguish them.
     """
     doubts = [doubt for doubt, code in MEMBER_REASONS.items() if code == reason]
     return [doubt for doubt in doubts if MEMBER_MESSAGES[doubt] == message] or doubts[:1]

@@ -114,7 +114,7 @@ class AddressRecords:
     def owner_of(self, address: Address, users: Sequence[Service]) -> str:
         """Return the namespace that had this address first, of those of its ``users``.
 
-        Where the records do not tell, as after an upgrade, it is that of the oldest Service.
+        Where the records name none, as after an upgrade, it is that of the oldest Service.
         """
 
         def claim(service: Service) -> tuple[bool, bool, str, str]:

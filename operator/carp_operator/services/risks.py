@@ -44,6 +44,10 @@ class ServiceRisks:
     def _lasting_by_group(
         self, world: World, groups: Iterable[CarpGroup], now: float
     ) -> dict[str, str]:
+        """Return one message for each group whose risk has lasted for ``_DEBOUNCE_S``.
+
+        A warning that names no group concerns the whole node, so it counts for all of its groups.
+        """
         ready = unaffected_nodes(world.nodes, world.carp_nodes, Effect.NO_OTHER_FINDINGS)
         keys = [
             (name, warning.group, warning.message)

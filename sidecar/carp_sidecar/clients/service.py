@@ -78,8 +78,8 @@ class SilentClients:
         """``role_of`` returns this host's role in the group with the given name.
 
         ``lacks`` takes addresses, and returns those that no interface of this host has. ``owner``
-        tells the daemons of a host apart. ``record_routes`` gets the requests that would remove the
-        routes of connection draining.
+        distinguishes the daemons of a host. ``record_routes`` gets the requests that would remove
+        the routes of connection draining.
         """
         self.port = 0
         self.quota = Quota()

@@ -70,6 +70,11 @@ class GroupDrainer(Drainer):
         self._undrained = 0
 
     def step_down(self, role: Role, *, is_planned: bool) -> None:
+        """End the passing that this host did as master, and drain its own connections if it may.
+
+        Each address family has its own drain, because packets are passed to an address of the same
+        family. Connections that cannot drain are counted, so that ``--drain`` can report them.
+        """
         member = self._member
         for passing in self._passings.values():
             passing.end_within(_LINGER_S)
@@ -132,7 +137,7 @@ class GroupDrainer(Drainer):
         }
 
     async def close(self) -> None:
-        if self._running:  # Each ends by itself, because the group is closed.
+        if self._running:  # Each ends automatically, because the group is closed.
             await asyncio.wait(self._running.values(), timeout=_CLOSE_LIMIT_S)
         for size in _ADDRESS_SIZES:
             self._kernel.set((self, size), None)

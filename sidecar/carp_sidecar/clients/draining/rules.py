@@ -107,6 +107,7 @@ def _select_unknown(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
 def _pass_on(
     table: nft.Table, version: ip.Version, passed: Sequence[Passed], copier: ip.Copier
 ) -> Iterator[bytes]:
+    """Pass each unknown packet to the next former master, which its TTL selects."""
     former_masters: dict[bytes, list[bytes]] = defaultdict(list)
     for one in passed:
         for address in one.addresses:
@@ -159,6 +160,7 @@ def _reflect_probes(
 def _send_back(
     table: nft.Table, version: ip.Version, served: Sequence[Served], copier: ip.Copier
 ) -> Iterator[bytes]:
+    """Return to the master each passed packet whose connection this host does not serve."""
     # Conntrack also knows the connections of this host's programs and containers to other masters.
     # nft: ip ttl 9-31 fib saddr type local goto unknown
     yield table.rule("received", _is_passed(version), ip.is_from_local(), nft.goto("unknown"))
