@@ -43,7 +43,9 @@ class Refusals:
         """In a retry, the refused writes that have not been planned again yet."""
         self._is_retry = False
         self._postponed: set[WriteTarget] = set()
-        """The slow refusals that this round does not try again."""
+        """The slow refusals that this round does not try again while a webhook hangs."""
+        self._is_hanging = False
+        """A circuit breaker. A slow refusal opens it, and the success of such a write closes it."""
 
     def begin_round(self, *, is_retry: bool) -> None:
         """Start a round. A retry plans all failed writes again."""
@@ -70,23 +72,22 @@ class Refusals:
         # A webhook that is down (500) may be back at any moment.
         may_wait = target.kind in _PLANNED_FOR_SERVICES and not self._is_retry
         is_final = may_wait and known and known.item == item and known.error.status < _SERVER_ERROR
-        if known and (is_final or target in self._postponed):
+        is_postponed = self._is_hanging and target in self._postponed
+        if known and (is_final or is_postponed):
             raise known.error.with_traceback(None)
         began_s = time.monotonic()
         try:
             await write(item)
         except ApiError as error:
             if error.is_refusal:
+                is_slow = time.monotonic() > began_s + _SLOW_S
+                self._is_hanging |= is_slow
                 self._refusals.pop(target, None)  # It goes to the end of the line.
-                self._refusals[target] = _Refusal(item, error, time.monotonic() > began_s + _SLOW_S)
+                self._refusals[target] = _Refusal(item, error, is_slow)
                 self._cache.set_refused(target, str(error))
             raise
         if known and known.is_slow:  # The webhook may be back, so the others need not wait.
-            self._postponed = set()
-            # Parallel writers have skipped some of them already, so the next round tries those.
-            self._refusals = {
-                other: refusal._replace(is_slow=False) for other, refusal in self._refusals.items()
-            }
+            self._is_hanging = False
         self._forget(target)
 
     def _forget(self, target: WriteTarget) -> None:

@@ -61,3 +61,9 @@ async def test_the_writes_that_parallel_writers_have_skipped_follow_in_the_next_
     await play_round(is_retry=False)
     assert await play_round(is_retry=True, hangs_for="", at_once=True) == "a"
     assert await play_round(is_retry=True, hangs_for="", at_once=True) == "bc"
+
+
+async def test_one_success_does_not_release_all_writes_of_a_webhook_that_still_hangs(play_round):
+    await play_round(is_retry=False)
+    assert await play_round(is_retry=True, hangs_for="bc") == "ab"
+    assert await play_round(is_retry=False, hangs_for="bc") == ""
