@@ -87,7 +87,7 @@ class Census:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(self._rests_until):
                     await self._is_urgent.wait()
-            addresses = self._wanted
+            addresses = self._wanted | self._fresh
             fresh = self._fresh
             self._wanted = set()
             self._fresh = set()

@@ -249,3 +249,20 @@ async def test_the_connections_are_prepared_again_after_a_search_has_failed(monk
         assert await searches.take([b"1234"], is_last=True) is not None
     searches.close()
     assert prepared == [{b"1234"}, {b"1234"}, set()]
+
+
+async def test_the_search_of_another_group_does_not_use_up_a_preparation_that_has_failed(monkeypatch):
+    prepared = []
+
+    def search(addresses, fresh):
+        prepared.append(set(fresh) & set(addresses))
+        if len(prepared) == 1:
+            raise OSError
+        return {address: census.Connections() for address in addresses}
+
+    monkeypatch.setattr(census, "_search", search)
+    searches = census.Census()
+    await searches.take([b"1234"], is_first=True)
+    await searches.take([b"5678"], is_first=True)
+    searches.close()
+    assert prepared == [{b"1234"}, {b"1234", b"5678"}]
