@@ -35,7 +35,7 @@ INTENDED = (
         "With drain_for, a new master holds for a second. So the clients of a master that restarts and preempts "
         "wait and continue, instead of being reset.",
         ("0.9.0",),
-        [Price(("restart", "crash"), Costs(hang_s=2), ("drain_for", "preemption"))],
+        [Price(("restart", "crash"), Costs(hang_s=1), ("drain_for", "preemption"))],
     ),
     Difference(
         "A master with a hook obeys its preemption delay as in 0.7.0, so a blink moves the address twice.",
