@@ -86,6 +86,18 @@ def describe_draining(draining: DrainingStatus) -> str:
     return ""
 
 
+def why_not_drain(master: GroupStatus) -> str:
+    """Return why a planned move would reset this master's connections, or "" if they drain."""
+    if "draining" not in master:
+        return "it has no drain_for in the configuration"
+    if reason := master["draining"]["reason"]:
+        return reason
+    clients = master.get("client_list")
+    if clients and clients["state"] == "Unshared":
+        return f"it needs the list of clients, and {clients['reason']}"
+    return ""
+
+
 def _draining(group: GroupStatus) -> Iterator[Note]:
     draining = group.get("draining")
     if draining and draining["state"] == DrainingState.DRAINING:

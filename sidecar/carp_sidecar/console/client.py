@@ -13,6 +13,7 @@ import sys
 import time
 from argparse import Namespace
 from collections import deque
+from collections.abc import Mapping
 from typing import Any
 
 from carp_common.control_connection import Connection
@@ -268,8 +269,16 @@ def handover(arguments: Namespace) -> int:
     # A reload may have removed a group meanwhile.
     outcomes = {name: after[name] for name in masters if name in after}
     is_still_master = any(group["state"] in {"MASTER", "HANDOVER"} for group in outcomes.values())
-    _print(*(f"{name}: {_describe_handover(group)}" for name, group in outcomes.items()))
+    report_handover(arguments, outcomes)
     return 1 if is_still_master else 0
+
+
+def report_handover(arguments: Namespace, groups: Mapping[str, GroupStatus]) -> None:
+    """Print the master of each group after a handover. As JSON, print only that it was accepted."""
+    if arguments.output == "json":
+        _print_json({"ok": True, "result": None})
+    else:
+        _print(*(f"{name}: {_describe_handover(group)}" for name, group in groups.items()))
 
 
 def _member_address(name: str, path: str, group: str) -> str:

@@ -6,10 +6,10 @@ from argparse import Namespace
 from collections.abc import Callable, Iterator, Mapping
 
 from carp_common.output import printable
-from carp_common.status.notes import describe_draining
+from carp_common.status.notes import describe_draining, why_not_drain
 from carp_common.status.sidecar import DrainingState, DrainingStatus, GroupStatus
 from carp_common.times import format_duration
-from carp_sidecar.console.client import Client, CommandFailed, groups_of
+from carp_sidecar.console.client import Client, CommandFailed, groups_of, report_handover
 
 _POLL_S = 0.5
 _MOVE_TIMEOUT_S = 10.0
@@ -25,8 +25,9 @@ def move_and_drain(arguments: Namespace, move: Callable[[Namespace], int]) -> in
     names = list(_groups_to_wait_for(groups))
     # After Ctrl-C, the same command resumes the wait, although only a master can hand over.
     has_moved = bool(names) and all(group["state"] != "MASTER" for group in groups.values())
-    is_resumed = has_moved and arguments.command == "handover"
-    if not is_resumed and (code := move(arguments)):
+    if has_moved and arguments.command == "handover":
+        report_handover(arguments, {name: groups[name] for name in names})
+    elif code := move(arguments):
         return code
     # A script that has asked for JSON parses all of stdout.
     output = sys.stderr if arguments.output == "json" else sys.stdout
@@ -47,24 +48,13 @@ def _groups_to_wait_for(groups: Mapping[str, GroupStatus]) -> Iterator[str]:
     """Yield the groups with connections here. Raises CommandFailed if one would reset them."""
     for name, group in groups.items():
         draining = group.get("draining")
-        if group["state"] == "MASTER" and (why := _why_not_drain(group)):
+        if group["state"] == "MASTER" and (why := why_not_drain(group)):
             raise CommandFailed(
                 f"nothing was moved, because group {name} cannot drain: {why}; "
                 "without --drain, the move resets its connections"
             )
         if draining and draining["state"] in (DrainingState.SERVING, DrainingState.DRAINING):
             yield name
-
-
-def _why_not_drain(master: GroupStatus) -> str:
-    if "draining" not in master:
-        return "it has no drain_for in the configuration"
-    if reason := master["draining"]["reason"]:
-        return reason
-    clients = master.get("client_list")
-    if clients and clients["state"] == "Unshared":
-        return f"it needs the list of clients, and {clients['reason']}"
-    return ""
 
 
 def _wait(

@@ -8,14 +8,13 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from carp_common.output import printable
-from carp_common.status.notes import Level, Note, describe_draining, notes_of
+from carp_common.status.notes import Level, Note, describe_draining, notes_of, why_not_drain
 from carp_common.status.sidecar import (
     AdvertCounts,
     CheckStatus,
     ClientListStatus,
     DemotionStatus,
     DrainingState,
-    DrainingStatus,
     FenceStatus,
     GroupStatus,
     PeerStatus,
@@ -207,12 +206,13 @@ def _clients_detail(clients: ClientListStatus) -> str:
     return f"no list: {clients['reason']}"
 
 
-def _draining_detail(draining: DrainingStatus) -> str:
+def _draining_detail(group: GroupStatus) -> str:
     """Describe what a planned move would do with the open connections, or what the last one did."""
+    draining = group["draining"]
     if draining["state"] in (DrainingState.DRAINING, DrainingState.IDLE):
         return describe_draining(draining) or "no connection needs this host"
-    if draining["reason"]:
-        return f"a planned move resets the open connections, because {draining['reason']}"
+    if reason := why_not_drain(group):
+        return f"a planned move resets the open connections, because {reason}"
     return "the open connections continue here after a planned move"
 
 
@@ -317,7 +317,7 @@ def group_detail(status: SidecarStatus, group: GroupStatus) -> list[str]:
         facts.append(("Clients", _clients_detail(group["client_list"])))
         facts += [("Unprotected", text) for text in group["client_list"].get("unprotected", ())]
     if "draining" in group:
-        facts.append(("Draining", _draining_detail(group["draining"])))
+        facts.append(("Draining", _draining_detail(group)))
     lines = [f"{name + ':':<14}{printable(value)}" for name, value in facts]
     lines += _section(
         f"Addresses ({held} of {len(group['addresses'])} held)",

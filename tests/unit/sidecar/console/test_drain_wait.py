@@ -85,9 +85,15 @@ def test_a_master_that_would_reset_its_connections_is_not_demoted(demote, group,
 
 
 def test_a_second_handover_resumes_the_wait(demote):
-    code, out, _ = demote(web("Draining", connections=2), web("Idle"), command="handover")
+    moved = web("Draining", connections=2) | {"master": MASTER | {"local": False}}
+    code, out, _ = demote(moved, web("Idle"), command="handover")
     lines = ["web: 2 connections still need this host, for at most 1m30s", "web: all connections have finished"]
-    assert (code, out.splitlines()) == (0, lines)
+    assert (code, out.splitlines()) == (0, [f"web: {MASTER['source']} is the master now", *lines])
+
+
+def test_a_resumed_handover_prints_json_too(demote):
+    code, out, _ = demote(web("Draining", connections=2), web("Idle"), command="handover", options=["-o", "json"])
+    assert (code, json.loads(out)) == (0, {"ok": True, "result": None})
 
 
 def test_the_resets_of_an_earlier_move_do_not_count(demote):
@@ -106,6 +112,10 @@ def test_with_json_the_progress_goes_to_stderr(demote):
     [
         (web("Serving"), "the open connections continue here after a planned move"),
         (web("Off", reason="of a hook"), "a planned move resets the open connections, because of a hook"),
+        (
+            web("Serving") | {"client_list": UNSHARED | {"reset_after_s": 3}},
+            "a planned move resets the open connections, because it needs the list of clients, and no backup has it",
+        ),
         (web("Draining", connections=2), "2 connections still need this host"),
         (web("Idle", reset=3, reason="of a filter"), "3 connections were reset, because of a filter"),
         (web("Idle"), "no connection needs this host"),
