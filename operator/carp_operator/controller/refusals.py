@@ -4,6 +4,7 @@ The result is ``World.refused``, from which the planners build conditions. A wri
 until it succeeds, or until a retry shows that it is no longer needed.
 """
 
+import re
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from typing import NamedTuple, TypeVar
@@ -23,6 +24,7 @@ _PLANNED_FOR_SERVICES = (Written.GROUP, Written.SERVICE_STATUS, Written.POOL_STA
 _SERVER_ERROR = 500
 _SLOW_S = 1.0
 """A refusal that takes this long comes from a webhook that hangs. The whole round waits for it."""
+_WEBHOOK = re.compile(r'webhook "[^"]+"')
 
 _T = TypeVar("_T")
 
@@ -31,6 +33,12 @@ class _Refusal(NamedTuple):
     item: object
     error: ApiError
     is_slow: bool
+
+    @property
+    def webhook(self) -> str:
+        """The webhook that the error names, or ""."""
+        found = _WEBHOOK.search(str(self.error))
+        return found[0] if found else ""
 
 
 class Refusals:
@@ -43,17 +51,18 @@ class Refusals:
         """In a retry, the refused writes that have not been planned again yet."""
         self._is_retry = False
         self._postponed: set[WriteTarget] = set()
-        """The slow refusals that this round does not try again while a webhook hangs."""
-        self._is_hanging = False
-        """A circuit breaker. A slow refusal opens it, and the success of such a write closes it."""
+        """The slow refusals that this round does not try again."""
 
     def begin_round(self, *, is_retry: bool) -> None:
         """Start a round. A retry plans all failed writes again."""
         self._is_retry = is_retry
         self._untried = set(self._refusals) if is_retry else set()
-        # The one that has waited longest stands for all, so a retry waits for one timeout.
-        slow = [target for target, refusal in self._refusals.items() if refusal.is_slow]
-        self._postponed = set(slow[1:] if is_retry else slow)
+        slow = {target: refusal for target, refusal in self._refusals.items() if refusal.is_slow}
+        self._postponed = set(slow)
+        if is_retry:
+            # The write that has waited longest stands for its webhook, which costs one timeout.
+            longest = {refusal.webhook: target for target, refusal in reversed(slow.items())}
+            self._postponed.difference_update(longest.values())
 
     def end_round(self) -> None:
         for target in self._untried:
@@ -72,23 +81,30 @@ class Refusals:
         # A webhook that is down (500) may be back at any moment.
         may_wait = target.kind in _PLANNED_FOR_SERVICES and not self._is_retry
         is_final = may_wait and known and known.item == item and known.error.status < _SERVER_ERROR
-        is_postponed = self._is_hanging and target in self._postponed
-        if known and (is_final or is_postponed):
+        if known and (is_final or target in self._postponed):
             raise known.error.with_traceback(None)
         began_s = time.monotonic()
         try:
             await write(item)
         except ApiError as error:
             if error.is_refusal:
-                is_slow = time.monotonic() > began_s + _SLOW_S
-                self._is_hanging |= is_slow
                 self._refusals.pop(target, None)  # It goes to the end of the line.
-                self._refusals[target] = _Refusal(item, error, is_slow)
+                self._refusals[target] = _Refusal(item, error, time.monotonic() > began_s + _SLOW_S)
                 self._cache.set_refused(target, str(error))
             raise
-        if known and known.is_slow:  # The webhook may be back, so the others need not wait.
-            self._is_hanging = False
+        if known and known.is_slow:
+            self._release(known.webhook)
         self._forget(target)
+
+    def _release(self, webhook: str) -> None:
+        """Stop postponing the writes of a webhook that has answered again.
+
+        Parallel writers have skipped some of them already, so the next round tries those.
+        """
+        for target, refusal in self._refusals.items():
+            if refusal.is_slow and refusal.webhook == webhook:
+                self._postponed.discard(target)
+                self._refusals[target] = refusal._replace(is_slow=False)
 
     def _forget(self, target: WriteTarget) -> None:
         if self._refusals.pop(target, None):

@@ -19,7 +19,7 @@ def play_round(monkeypatch):
     monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: clock.now))
     refusals, pending = module.Refusals(Cache()), list("abc")
 
-    async def play(*, is_retry, hangs_for="abc", at_once=False):
+    async def play(*, is_retry, hangs_for="abc", at_once=False, other_webhook=""):
         sent = []
 
         async def write(name):
@@ -27,7 +27,8 @@ def play_round(monkeypatch):
             await asyncio.sleep(0)
             if name in hangs_for:
                 clock.now += 10
-                raise ApiError(500, "InternalError", 'failed calling webhook "team": context deadline exceeded')
+                webhook = "other" if name in other_webhook else "team"
+                raise ApiError(500, "InternalError", f'failed calling webhook "{webhook}": context deadline exceeded')
             pending.remove(name)
 
         async def attempt(name):
@@ -63,7 +64,12 @@ async def test_the_writes_that_parallel_writers_have_skipped_follow_in_the_next_
     assert await play_round(is_retry=True, hangs_for="", at_once=True) == "bc"
 
 
-async def test_one_success_does_not_release_all_writes_of_a_webhook_that_still_hangs(play_round):
-    await play_round(is_retry=False)
-    assert await play_round(is_retry=True, hangs_for="bc") == "ab"
-    assert await play_round(is_retry=False, hangs_for="bc") == ""
+async def test_a_success_does_not_release_the_writes_of_another_webhook_that_still_hangs(play_round):
+    await play_round(is_retry=False, other_webhook="bc")
+    assert await play_round(is_retry=True, hangs_for="bc", other_webhook="bc") == "ab"
+    assert await play_round(is_retry=False, hangs_for="bc", other_webhook="bc") == ""
+
+
+async def test_a_webhook_that_is_back_does_not_wait_in_line_behind_one_that_hangs(play_round):
+    await play_round(is_retry=False, other_webhook="c")
+    assert await play_round(is_retry=True, hangs_for="ab", other_webhook="c") == "ac"
