@@ -17,6 +17,7 @@ from lab.hosts.draining import (
     running_servers,
     start,
     wait_draining,
+    wait_in_ruleset,
     wait_no_leftovers,
 )
 from lab.hosts.namespace import wait_until
@@ -157,7 +158,8 @@ def test_the_rules_return_after_a_flush(lab, clients, host):
     wait_draining(a, "Draining", connections=2)
     time.sleep(2)  # The master tickles all clients once.
     lab[host].namespace.run("nft", "flush ruleset")
-    wait_until(lambda: "dup to" in ruleset(lab[host]), LIMIT_S, "the rules are back")
+    for family in "ip", "ip6":  # Each has its own transaction.
+        wait_in_ruleset(lab[host], f"table {family} kubecarp-draining")
     assert list(map(ask, old)) == ["a", "a"]
 
 
