@@ -47,6 +47,31 @@ def test_the_break_of_an_untested_branch_survives_until_it_has_a_test(mutate, tm
     assert second.stdout.endswith("The tests have noticed 2 of 2 breaks.\n")
 
 
+def test_a_dropped_assignment_a_dropped_condition_and_a_changed_cell_survive_a_weak_test(mutate, tmp_path):
+    (tmp_path / MODULE).write_text(
+        "PRICES = {'member': 5, 'guest': 8}\n"
+        "def price(cart, kind, is_open):\n"
+        "    cart['seen'] = kind\n"
+        "    return is_open and PRICES[kind]\n"
+    )
+    (tmp_path / "tests/test_prices.py").write_text(
+        "from shop.prices import price\ndef test_member():\n    assert price({}, 'member', True) == 5\n"
+    )
+    output = mutate(MODULE).stdout
+    assert "+    pass\n" in output
+    assert "+    return (PRICES[kind])\n" in output
+    assert "+PRICES = {'member': 5, 'guest': 5}\n" in output
+    assert "+PRICES = {'member': 8, 'guest': 8}\n" not in output
+
+
+def test_since_breaks_only_the_lines_that_have_changed(mutate, tmp_path):
+    for command in ("init", "add .", "-c user.name=test -c user.email=test@example.com commit -m first"):
+        subprocess.run(["git", *command.split()], cwd=tmp_path, capture_output=True, check=True)
+    (tmp_path / MODULE).write_text(FILES[MODULE].replace("5", "2 + 3"))
+    output = mutate(f"{MODULE} --since HEAD").stdout
+    assert output.endswith("The tests have noticed 3 of 3 breaks.\n")
+
+
 def test_a_test_that_has_begun_to_fail_without_a_break_notices_none(mutate, tmp_path):
     trouble = tmp_path / "trouble"
     (tmp_path / "tests/test_prices.py").write_text(
@@ -95,6 +120,7 @@ def test_a_break_that_takes_a_variable_from_a_closure_does_not_end_the_run(mutat
         (f"{MODULE}:cost", f"There is no function to break in {MODULE}:cost."),
         ("pytest.ini", "pytest.ini is not a Python file."),
         ("tests/../sidecar", "Give tests/../sidecar as a path from the root of the repository."),
+        (f"{MODULE} --since yesterday", "There is no commit yesterday."),
         (f"{MODULE} --count 0", "--count and --seconds must be greater than 0."),
         (f"{MODULE} --seconds 0", "--count and --seconds must be greater than 0."),
     ],

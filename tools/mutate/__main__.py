@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from tools.mutate import changed_lines
 from tools.mutate.breaks import Break, find, sample
 from tools.mutate.scope import DECIDING_CODE, THEIR_TESTS
 from tools.mutate.trials import Result, Trials
@@ -27,6 +28,7 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("modules", nargs="*", help="FOLDER, FILE or FILE:NAME,NAME (default: the deciding code)")
     add("--tests", nargs="+", default=THEIR_TESTS, help="default: the tests of the deciding code")
+    add("--since", metavar="COMMIT", help="break only the lines that have changed since then")
     add("--count", type=int, default=500, help="how many breaks to try (default: %(default)s)")
     add("--seed", type=int, default=0, help="chooses the breaks (default: %(default)s)")
     add("--seconds", type=float, default=10, help="of tests for each break (default: %(default)s)")
@@ -87,6 +89,8 @@ def main() -> int:
         modules, stored = json.loads(record.read_text())
         results = {name: Result(**fields) for name, fields in stored.items()}
 
+    changed = changed_lines.since(options.since) if options.since else None
+
     def report(one: Break, result: Result) -> None:
         results[one.name] = result
         record.write_text(json.dumps([modules, results], default=asdict, indent=1))
@@ -96,6 +100,8 @@ def main() -> int:
         copy = shutil.copytree(".", Path(folder) / "copy", ignore=_NOT_COPIED)
         with contextlib.chdir(copy):
             breaks = list(find_all(modules))
+            if changed is not None:
+                breaks = [one for one in breaks if one.line in changed.get(one.path, ())]
             if options.survivors:
                 chosen = [b for b in breaks if b.name in results and not results[b.name].noticed_by]
             else:

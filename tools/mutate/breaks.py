@@ -1,4 +1,4 @@
-"""Lists the breaks that mutmut offers for the bodies of functions, and draws a sample."""
+"""Lists the breaks of the functions and tables of a module, and draws a sample."""
 
 import ast
 import difflib
@@ -10,15 +10,13 @@ from pathlib import Path
 
 import libcst
 from libcst.metadata import MetadataWrapper, PositionProvider
-from mutmut.mutation.mutators import mutation_operators
 
-_REDUNDANT_OPERATORS = ("string.lower", "string.upper")
-"""A third operator already changes each string."""
+from tools.mutate import operators
 
 
 @dataclass(frozen=True)
 class Break:
-    """One change of one function."""
+    """One change of one function or table."""
 
     name: str
     """Identifies the break, and stays the same when other functions change."""
@@ -27,6 +25,8 @@ class Break:
     module: libcst.Module
     old: libcst.CSTNode
     new: libcst.CSTNode
+    table: str
+    """The name of the broken constant. Empty for a break of a function."""
 
     def source(self) -> str:
         """Return the text of the broken module."""
@@ -39,11 +39,16 @@ class Break:
         lines = difflib.unified_diff(self.module.code.split("\n"), self.source().split("\n"), n=0)
         return "\n".join(line for line in list(lines)[2:] if not line.startswith("@@"))
 
-    def statement_lines(self) -> range:
-        """Return the lines of the innermost statement that contains the break."""
+    def reached_lines(self) -> Iterable[int]:
+        """Return the lines of the statement with the break, or those that use the broken table."""
+        nodes = list(ast.walk(ast.parse(self.module.code)))
+        if self.table:
+            return {
+                one.lineno for one in nodes if isinstance(one, ast.Name) and one.id == self.table
+            }
         statements = (
             range(node.lineno, (node.end_lineno or node.lineno) + 1)
-            for node in ast.walk(ast.parse(self.module.code))
+            for node in nodes
             if isinstance(node, ast.stmt)
         )
         return min((lines for lines in statements if self.line in lines), key=len)
@@ -58,14 +63,18 @@ def find(target: str) -> Iterator[Break]:
         positions = wrapper.resolve(PositionProvider)
         module = wrapper.module
         repeats: Counter[str] = Counter()
-        for name, function in _functions(module.body):
+        functions = (
+            (name, "", operators.of_code(one.body)) for name, one in _functions(module.body)
+        )
+        tables = ((name, name, operators.of_table(one)) for name, one in _constants(module))
+        for name, table, changes in (*functions, *tables):
             if names and set(names.split(",")).isdisjoint(name.split(".")):
                 continue
-            for old, new in _changes(function.body):
+            for old, new in changes:
                 change = f"{path} {name} {module.code_for_node(old)} {module.code_for_node(new)}"
                 repeats[change] += 1
                 digest = _digest(f"{change} {repeats[change]}")
-                yield Break(digest, path, positions[old].start.line, module, old, new)
+                yield Break(digest, path, positions[old].start.line, module, old, new, table)
 
 
 def sample(breaks: Iterable[Break], count: int, seed: int) -> list[Break]:
@@ -83,14 +92,16 @@ def _functions(
             yield from _functions(node.body.body, f"{prefix}{node.name.value}.")
 
 
-def _changes(node: libcst.CSTNode) -> Iterator[tuple[libcst.CSTNode, libcst.CSTNode]]:
-    if isinstance(node, libcst.Annotation):
-        return
-    for node_type, name, operator in mutation_operators:
-        if isinstance(node, node_type) and name not in _REDUNDANT_OPERATORS:
-            yield from ((node, new) for new in operator(node))
-    for child in node.children:
-        yield from _changes(child)
+def _constants(module: libcst.Module) -> Iterator[tuple[str, libcst.CSTNode]]:
+    for line in module.body:
+        match line.body[0] if isinstance(line, libcst.SimpleStatementLine) else None:
+            case (
+                libcst.Assign(
+                    targets=[libcst.AssignTarget(target=libcst.Name(value=name))], value=value
+                )
+                | libcst.AnnAssign(target=libcst.Name(value=name), value=value)
+            ) if name.isupper() and value is not None:
+                yield name, value
 
 
 def _digest(text: str) -> str:

@@ -1,9 +1,11 @@
 """Runs the tests against one break after the other.
 
 pytest collects the tests once. Each break then gets a fork of that process, in which the broken
-code replaces that of the loaded function. A program that a test starts does not have the break.
+code replaces the loaded function or table. A program that a test starts does not have the break.
 """
 
+import ast
+import contextlib
 import gc
 import importlib
 import multiprocessing
@@ -16,7 +18,7 @@ from dataclasses import dataclass
 from functools import cache, partial
 from itertools import zip_longest
 from pathlib import Path
-from types import CodeType, FunctionType
+from types import CodeType, FunctionType, ModuleType
 
 import pytest
 
@@ -67,7 +69,7 @@ class Trials:
         successes: defaultdict[Path, Counter[str]] = defaultdict(Counter)
         for one in self.breaks:
             by_line = tests_by_line(one.path)
-            lines = one.statement_lines()
+            lines = one.reached_lines()
             reaching = {test: durations[test] for line in lines for test in by_line.get(line, ())}
             chosen = choose(
                 reaching, relevance(by_line, one.line), successes[one.path], self.seconds
@@ -94,10 +96,14 @@ class Trials:
             yield profiles.read(path)
 
 
+def _import(path: Path) -> ModuleType:
+    return importlib.import_module(".".join(path.with_suffix("").parts[1:]))
+
+
 def _loaded_functions(paths: list[Path]) -> list[FunctionType]:
     """Import the modules, and return their functions, wherever a decorator has put them."""
     for path in paths:
-        module = importlib.import_module(".".join(path.with_suffix("").parts[1:]))
+        module = _import(path)
         if module.__file__ != str(path.resolve()):
             pytest.exit(f"the tests import {module.__file__} instead of the copy")
     files = {str(path.resolve()) for path in paths}
@@ -117,8 +123,7 @@ def _first_to_notice(
     if not items:
         return ""
     _CURRENT_TEST.write_text("")
-    broken = compile(one.source(), one.path.resolve(), "exec", dont_inherit=True)
-    run_broken = partial(_try, broken, one.line, functions, durations)
+    run_broken = partial(_try, one, functions, durations)
     while not _in_fork(partial(run_broken, items)):
         failed = _CURRENT_TEST.read_text()
         if not failed:
@@ -135,19 +140,36 @@ def _first_to_notice(
 
 
 def _try(
-    module: CodeType,
-    line: int,
-    functions: list[FunctionType],
-    durations: dict[str, float],
-    items: list[pytest.Item],
+    one: Break, functions: list[FunctionType], durations: dict[str, float], items: list[pytest.Item]
 ) -> None:
-    """Put the code of a module with a break at ``line`` in place, and run the tests."""
-    broken = {_place(code): code for code in _nested(module) if code.co_firstlineno <= line}
+    """Put a break in place, and run the tests."""
+    if one.table:
+        _replace_table(one)
+    else:
+        _replace_functions(one, functions)
+    _run(items, durations)
+
+
+def _replace_functions(one: Break, functions: list[FunctionType]) -> None:
+    module = compile(one.source(), one.path.resolve(), "exec", dont_inherit=True)
+    broken = {_place(code): code for code in _nested(module) if code.co_firstlineno <= one.line}
     for function in functions:
         code = broken.get(_place(function.__code__), function.__code__)
         if code.co_freevars == function.__code__.co_freevars:  # A closure cannot lose a variable.
             function.__code__ = code
-    _run(items, durations)
+
+
+def _replace_table(one: Break) -> None:
+    """Build the broken table, and give it to every module that has imported the sound one."""
+    names = vars(_import(one.path))
+    sound = names[one.table]
+    statement = [node for node in ast.parse(one.source()).body if node.lineno <= one.line][-1]
+    with contextlib.suppress(Exception):  # If it cannot be built, the tests have to miss it.
+        del names[one.table]
+        exec(compile(ast.Module([statement], []), one.path, "exec"), names)  # noqa: S102
+    for module in list(sys.modules.values()):
+        if getattr(module, "__dict__", {}).get(one.table) is sound:
+            setattr(module, one.table, names.get(one.table))
 
 
 def _run(items: list[pytest.Item], durations: dict[str, float]) -> None:
