@@ -26,7 +26,8 @@ def move_and_drain(arguments: Namespace, move: Callable[[Namespace], int]) -> in
     # After Ctrl-C, the same command resumes the wait, although only a master can hand over.
     has_moved = bool(names) and all(group["state"] != "MASTER" for group in groups.values())
     if has_moved and arguments.command == "handover":
-        report_handover(arguments, {name: groups[name] for name in names})
+        settled = {name: groups[name] for name in names if groups[name]["state"] != "HANDOVER"}
+        report_handover(arguments, settled)
     elif code := move(arguments):
         return code
     # A script that has asked for JSON parses all of stdout.

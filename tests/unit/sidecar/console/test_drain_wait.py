@@ -91,6 +91,11 @@ def test_a_second_handover_resumes_the_wait(demote):
     assert (code, out.splitlines()) == (0, [f"web: {MASTER['source']} is the master now", *lines])
 
 
+def test_a_handover_that_is_resumed_before_it_has_ended_is_not_called_a_failure(demote):
+    code, out, _ = demote(web("Serving") | {"state": "HANDOVER"}, web("Idle"), command="handover")
+    assert (code, out) == (0, "web: all connections have finished\n")
+
+
 def test_a_resumed_handover_prints_json_too(demote):
     code, out, _ = demote(web("Draining", connections=2), web("Idle"), command="handover", options=["-o", "json"])
     assert (code, json.loads(out)) == (0, {"ok": True, "result": None})
