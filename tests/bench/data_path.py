@@ -53,6 +53,15 @@ def comparisons(released):
             "spread": partial(Nodes, SOURCES, policy="spread TCP"),
             f"spread, {LAST_VERSION}": partial(Nodes, released, policy="spread TCP"),
         },
+        "hosts with TLS": {
+            "keepalived": partial(Hosts, has_tls=True),
+            "kubecarp": partial(Hosts, SOURCES, has_tls=True),
+        },
+        "Services with TLS": {
+            "static address": partial(Nodes, has_tls=True),
+            "plain": partial(Nodes, SOURCES, has_tls=True),
+            "spread": partial(Nodes, SOURCES, policy="spread TCP", has_tls=True),
+        },
         "groups": {"1 group": partial(Nodes, SOURCES), "100 groups": partial(Nodes, SOURCES, 100)},
     }
 
@@ -66,7 +75,8 @@ def measure(makers, rounds):
         time.sleep(_IDLE_S)
         for site, before_s in before.items():
             site.idle_share = (used_s(site.programs) - before_s) / _IDLE_S
-        return {title: _compare(sites, load, rounds) for title, load in LOADS.items()}
+        titles = ["new connections"] if any(site.has_tls for site in sites.values()) else LOADS
+        return {title: _compare(sites, LOADS[title], rounds) for title in titles}
 
 
 def _compare(sites, load, rounds):

@@ -19,7 +19,7 @@ from statistics import median
 from bench import results
 from bench.local_services import LocalServices
 from bench.web_sites import Hosts, debian_program
-from lab.clusters.processor_time import used_s
+from lab.clusters.processor_time import memory_mb, used_s
 from lab.hosts.sidecar import SOURCES, VIP4
 from lab.released import LAST_VERSION
 from lab.traffic.prober import Prober
@@ -27,6 +27,7 @@ from lab.traffic.prober import Prober
 _IDLE = {
     "20 Services with Local": (LocalServices, 20),
     "100 Services with Local": (LocalServices, 100),
+    "a plain host, one group": (Hosts, 1),
     "a plain host, 50 groups": (Hosts, 50),
 }
 _SETTLE_S = 12.0
@@ -56,7 +57,7 @@ def report(title, figures):
 
 
 def idle(released):
-    """Measure the millicores that each host uses without traffic."""
+    """Measure the millicores and the memory that each host uses without traffic."""
     for title, (kind, groups) in _IDLE.items():
         with both(kind, groups, released) as sites:
             for site in sites.values():
@@ -65,6 +66,8 @@ def idle(released):
             before = {name: _used_s(site) for name, site in sites.items()}
             time.sleep(_WATCH_S)
             after = {name: _used_s(site) for name, site in sites.items()}
+            megabytes = {name: round(memory_mb(site.programs) / len(site.sidecars), 1) for name, site in sites.items()}
+        report(f"idle, {title}, MB", megabytes)
         for part in after["kubecarp"]:
             used = {name: after[name][part] - before[name][part] for name in sites}
             millicores = {name: round(one_s / _WATCH_S * 1000) for name, one_s in used.items()}

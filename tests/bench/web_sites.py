@@ -7,6 +7,7 @@ their processor time includes the path through the switch and all nodes.
 import contextlib
 import os
 import re
+import subprocess
 import sysconfig
 import time
 from collections import Counter
@@ -24,9 +25,11 @@ from lab.machines import debian_programs
 _NGINX = """daemon off; master_process off; pid {folder}/pid; error_log stderr;
 events {{ worker_connections 900; }}
 http {{
-    access_log off; keepalive_requests 9999999; {temporary}
-    server {{ listen 80 backlog=999; location / {{ return 200 "hello"; }} }}
+    access_log off; keepalive_requests 9999999; {temporary} {tls}
+    server {{ listen 80 backlog=999 {ssl}; location / {{ return 200 "hello"; }} }}
 }}"""
+_TLS = "ssl_certificate {0}; ssl_certificate_key {0}; ssl_protocols TLSv1.3; ssl_session_tickets off;"
+"""Without tickets, each connection has a full handshake."""
 _TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 _SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1.0}
 AFTERMATH_S = 0.25
@@ -56,11 +59,19 @@ def _on_one_core(program):
     return ["taskset", "-c", str(max(os.sched_getaffinity(0))), *debian_program(program)]
 
 
+def _write_certificate(path):
+    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=web -keyout -"
+    path.write_bytes(subprocess.run(command.split(), capture_output=True, check=True).stdout)
+    return path
+
+
 class Site(contextlib.ExitStack):
     """Three hosts and a client. Host a has the virtual IP, and is also on the way to ``other_address``."""
 
-    def __init__(self):
+    def __init__(self, has_tls=False):
         super().__init__()
+        self.has_tls = has_tls
+        """TLS uses port 80 too, because the stand-in for kube-proxy translates only that one."""
         self.lab = self.enter_context(Lab.simple(3))
         self.other_address = self.lab["a"].address()
         self.sidecars = []
@@ -75,7 +86,8 @@ class Site(contextlib.ExitStack):
         folder.mkdir()
         temporary = " ".join(f"{kind}_temp_path {folder};" for kind in _TEMPORARY)
         config = folder / "nginx.conf"
-        config.write_text(_NGINX.format(folder=folder, temporary=temporary))
+        tls = _TLS.format(_write_certificate(folder / "web.pem")) if self.has_tls else ""
+        config.write_text(_NGINX.format(folder=folder, temporary=temporary, tls=tls, ssl="ssl" if tls else ""))
         command = [*_on_one_core("usr/sbin/nginx"), "-e", "stderr", "-c", str(config)]
         self._servers.append(namespace.start(command, folder / "log").pid)
 
@@ -111,7 +123,8 @@ class Site(contextlib.ExitStack):
         log.write_text("")
         servers_s = used_s(self._servers)
         programs_s = self._programs_s()
-        command = [*_on_one_core("usr/bin/wrk"), "-t1", "--latency", *flags, f"http://{address}/"]
+        url = f"https://{address}:80/" if self.has_tls else f"http://{address}/"
+        command = [*_on_one_core("usr/bin/wrk"), "-t1", "--latency", *flags, url]
         wrk = self.lab.client.namespace.start(command, log)
 
         def finish():
@@ -137,8 +150,8 @@ def _requests_and_latency(output):
 class Hosts(Site):
     """nginx runs on the master. Without ``sources``, keepalived keeps the address."""
 
-    def __init__(self, sources: Path | None = None, groups=1, **settings):
-        super().__init__()
+    def __init__(self, sources: Path | None = None, groups=1, has_tls=False, **settings):
+        super().__init__(has_tls)
         self.serve(self.lab["a"].namespace)
         if sources:
             self.elect(sources, groups, **settings)
@@ -162,8 +175,8 @@ class _WebService(Service):
 class Nodes(Site):
     """Each node translates to its own pod. Without ``sources``, the address is static."""
 
-    def __init__(self, sources: Path | None = None, groups=1, policy="Local"):
-        super().__init__()
+    def __init__(self, sources: Path | None = None, groups=1, policy="Local", has_tls=False):
+        super().__init__(has_tls)
         self._service = service = self.enter_context(_WebService(self, policy, sources))
         self.other_address = service.pod_address("a")
         self.lab.client.namespace.ip(f"route add {self.other_address} via {self.lab['a'].address()}")
