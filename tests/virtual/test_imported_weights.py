@@ -8,9 +8,9 @@ from carp_sidecar.importer.keepalived.command import convert
 from virtual.host import Refused
 
 
-def imported(priority, weights, more=""):
+def imported(priority, weights, more="", before=""):
     """The group of an instance that tracks the script ``/NAME`` for each of the weights."""
-    text = "".join(
+    text = before + "".join(
         f"vrrp_script {name} {{\nscript /{name}\ninterval 1\nweight {weight}\n}}\n" for name, weight in weights.items()
     )
     text += f"vrrp_instance web {{\ninterface eth0\nvirtual_router_id 51\npriority {priority}\n{more}"
@@ -86,3 +86,26 @@ def test_a_lighter_weight_stays_a_preference_that_maintenance_outweighs(world, w
 def test_a_tracked_interface_leaves_the_only_script_critical():
     checks = imported(100, {"api": 2}, "track_interface {\neth1\n}\n")["health_checks"]
     assert {check["demotion"]: check.get("critical") for check in checks} == {2: True, "Exclude": None}
+
+
+@pytest.mark.parametrize("keyword", ["notify", "notify_master"])
+@pytest.mark.parametrize("command", ["handover", "demote"])
+def test_a_service_that_a_script_starts_on_the_master_can_be_moved(world, keyword, command):
+    a, b = (
+        host.configure(imported(102 - host.number, {"api": 2}, f"{keyword} /start\n")) for host in world.add_hosts(2)
+    )
+    fail(b, "api")
+    world.start_in_order(a, b)
+    world.run(3)
+    a.request(command, group="web")
+    world.until(lambda: world.masters() == "b", 5)
+    fail(a, "api")
+    b.service("/api").exit_code = 0
+    assert world.watch(10)[-1] == "b"
+
+
+@pytest.mark.parametrize("script, critical", [("notify_master /start", None), ("notify_fault /mail", True)])
+def test_the_script_of_a_sync_group_may_start_the_service_too(script, critical):
+    sync_group = f"vrrp_sync_group all {{\ngroup {{\nweb\n}}\nsync_group_tracking_weight\n{script}\n}}\n"
+    (check,) = imported(100, {"api": 2}, before=sync_group)["health_checks"]
+    assert check.get("critical") is critical

@@ -1,9 +1,9 @@
 """Finds the health checks that ``import`` made from small weights, and that lack ``critical``.
 
 Maintenance can move the addresses to a host on which they fail. Up to 0.9.0 that holds for every
-small weight, and later for all but the heaviest. In a file that a person wrote, a small demotion is
-a preference and gets no note. Only the comment that ``import`` puts at the top distinguishes them.
-This module does no IO.
+small weight, and later for those that ``importer/keepalived/tracking.py`` cannot decide. In a file
+that a person wrote, a small demotion is a preference and gets no note. Only the comment that
+``import`` puts at the top distinguishes them. This module does no IO.
 """
 
 import re
@@ -17,7 +17,7 @@ _MADE_BY_IMPORT = re.compile(r"^# Made from .* by carp-sidecar import\.", re.MUL
 _MESSAGE = (
     "was imported from a small weight, so `demote` and `handover` can move the addresses to a host "
     "on which this check fails; add critical = true to the check on all hosts, "
-    "or critical = false if it only expresses a preference"
+    "or critical = false if it is a preference, or passes only on the master"
 )
 
 

@@ -89,6 +89,11 @@ class Instance:
     commands: dict[str, list[list[str]]] = field(default_factory=dict)
     """The commands to run for each of keepalived's events, such as ``MASTER``."""
 
+    @property
+    def notifies_master(self) -> bool:
+        """Whether a script runs when this host becomes master."""
+        return "notify" in self.notifies or "notify_master" in self.notifies
+
     def leave(self, keyword: str, why: str) -> None:
         """Report that a statement is not translated exactly.
 

@@ -12,19 +12,22 @@ another host would need.
 A weight becomes a demotion of the same size, so hosts whose checks fail keep their order. But a
 small demotion alone is only a preference, which maintenance outweighs. Users of keepalived write
 small weights for checks that are vital, so the heaviest check is also marked as ``critical``. A
-lighter one may well be a preference, and ``carp-sidecar check`` asks the user about it.
+lighter one may well be a preference, and ``carp-sidecar check`` asks the user about it. No check is
+marked if a notify script may start the service, because it then fails on every healthy backup.
 """
 
 from carp_protocol.fitness import FAILING_DEMOTION
 from carp_sidecar.importer.keepalived.instance import OWNER_PRIORITY, Instance, Track
 
 
-def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: bool) -> None:
+def apply_tracks(
+    instance: Instance, shared: list[Track], *, allows_weights: bool, starts_service: bool = False
+) -> None:
     """Set the instance's health checks, and the priority that it has while they all pass.
 
     A track is one tracked script, process or interface. ``shared`` are the tracks of the instance's
     ``vrrp_sync_group``. ``allows_weights`` is false in a sync group that lacks
-    ``sync_group_tracking_weight``.
+    ``sync_group_tracking_weight``. ``starts_service`` is true if a script runs on a new master.
     """
     tracks = [
         track
@@ -57,7 +60,7 @@ def apply_tracks(instance: Instance, shared: list[Track], *, allows_weights: boo
             # Without a weight, a failed check takes the host out of the election.
             demotion = priority_loss or "Exclude"
             check = track.check | {"demotion": demotion}
-            if priority_loss and priority_loss == heaviest < FAILING_DEMOTION:
+            if 0 < priority_loss == heaviest < FAILING_DEMOTION and not starts_service:
                 check["critical"] = True
             instance.health_checks.append(check)
 

@@ -87,7 +87,7 @@ def translate(statements: Sequence[Statement], report: Report) -> list[Group]:
     for sync_group in sync_groups:
         _apply_sync_group(sync_group, standalone)
     for instance in standalone.values():
-        apply_tracks(instance, [], allows_weights=True)
+        apply_tracks(instance, [], allows_weights=True, starts_service=instance.notifies_master)
         _add_commands(instance, instance, "INSTANCE", instance.priority)
     builder = GroupBuilder(list(instances.values()))
     groups = [group for instance in instances.values() for group in builder.groups(instance)]
@@ -205,9 +205,12 @@ def _apply_sync_group(sync_group: _SyncGroup, standalone: dict[str, Instance]) -
         tracks = [track._replace(weight=0) for track in tracks]
     first = members[0]
     first.is_first_member = True
+    starts_service = any(block.notifies_master for block in (shared, *members))
     for member in members:
         member.sync_group = shared.name or first.name
-        apply_tracks(member, tracks, allows_weights=sync_group.allows_weights)
+        apply_tracks(
+            member, tracks, allows_weights=sync_group.allows_weights, starts_service=starts_service
+        )
         # The member's scripts get its own priority, and not the common one that is set below.
         _add_commands(member, member, "INSTANCE", member.priority)
         if member.priority != first.priority:
