@@ -39,6 +39,12 @@ _CORRECTION_S = 5.0
 Few nodes have had their turn in so short a time. Otherwise they would show a pause of one second
 for a whole round.
 """
+_HEARTBEAT_BACKOFF = 1.5
+"""Each failure delays a heartbeat by this factor, but not beyond the node's turn.
+
+The heartbeats that an outage has held up then arrive within half of its length. If they all waited
+for their turns, ``kubectl carp status`` would blame healthy nodes for minutes after a short outage.
+"""
 _TOLERATED_TIMEOUTS = 1
 """One timeout may be a hiccup, and the operator waits for own news for less than a round."""
 _COMMON_IN_DETOUR = ("avoidedHosts", "unknownHosts", "translatedServices", "skippedServices")
@@ -94,10 +100,10 @@ class Pacer:
         self._is_waiting = True
         if not was_waiting:
             self._turn_at = self._next_turn(now + min(_HEAD_START_S, round_s / 10), node, round_s)
-        # A heartbeat keeps its announced time. But after an outage, those of all nodes are overdue.
-        if self._timeouts or self._failed_at >= heartbeat_at:
+        if self._timeouts:
             return self._turn_at
-        return min(self._turn_at, heartbeat_at)
+        delay_s = max(0.0, self._failed_at - heartbeat_at)
+        return min(self._turn_at, heartbeat_at + _HEARTBEAT_BACKOFF * delay_s)
 
     def _next_turn(self, earliest: float, node: str, round_s: float) -> float:
         # The place is a fraction of the round, so the turns stay apart when the round grows.

@@ -96,11 +96,18 @@ def test_a_fault_that_ends_soon_after_its_report_is_withdrawn_at_once(age_s, wai
     assert (report_at(pacer, CALM, avoiding("Silent")) > 1000) == waits
 
 
-@pytest.mark.parametrize("failed_at, waits", [(990, False), (1000, True)])
-def test_a_heartbeat_keeps_its_time_unless_it_has_failed(failed_at, waits):
+@pytest.mark.parametrize("failed_at, expected", [(990, 1000), (1000, 1000), (1002, 1003)])
+def test_a_heartbeat_keeps_its_time_and_backs_off_when_it_fails(failed_at, expected):
     pacer = Pacer()
     pacer.failed(failed_at, has_timed_out=False)
-    assert (report_at(pacer, CALM, heartbeat_at=1000) > 1000) == waits
+    assert report_at(pacer, CALM, now=max(1000, failed_at), heartbeat_at=1000) == expected
+
+
+@pytest.mark.parametrize("heartbeat_at, has_timed_out", [(0, False), (999, True)])
+def test_a_heartbeat_waits_for_its_turn_after_a_long_outage_or_a_timeout(heartbeat_at, has_timed_out):
+    pacer = Pacer()
+    pacer.failed(1000, has_timed_out=has_timed_out)
+    assert report_at(pacer, CALM, heartbeat_at=heartbeat_at) == report_at(Pacer(), avoiding("Silent"))
 
 
 @pytest.mark.parametrize("nodes, size_bytes, round_s", [(10, 10**6, 0), (50, 77_000, 55), (100, 10**6, 200)])
