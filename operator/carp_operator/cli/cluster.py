@@ -61,6 +61,8 @@ _LOG_LINES = 20_000
 """How much of a log is fetched. A group writes a few lines for each failover."""
 _LAST_LINES = 200
 """How much of a log is searched for a refused write."""
+_LAST_LINES_TIMEOUT_S = 1.0
+"""A node that has just died still counts as ready, and the status must not wait for its log."""
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
 
 
@@ -93,7 +95,7 @@ class Requests(Protocol):
         kind: str = "json",
         query: Mapping[str, str] | None = None,
     ) -> Any: ...
-    def text(self, path: str, query: Mapping[str, str]) -> str: ...
+    def text(self, path: str, query: Mapping[str, str], timeout_s: float | None = None) -> str: ...
 
 
 class Cluster:
@@ -185,7 +187,8 @@ class Cluster:
             silent += [(f"Lease {LEASE_NAME}", name, "operator") for name in names[:1]]
         for target, pod, container in silent:
             with contextlib.suppress(OperatorError):  # The user may lack the right.
-                if logged := find_logged_refusal(target, self.log(pod, container, _LAST_LINES)):
+                lines = self.log(pod, container, _LAST_LINES, _LAST_LINES_TIMEOUT_S)
+                if logged := find_logged_refusal(target, lines):
                     yield logged
 
     def _has_ingress(self) -> bool:
@@ -462,10 +465,13 @@ class Cluster:
         pods, _ = self._api.list(paths.pods(self.namespace), labels=labels)
         return {pod["spec"].get("nodeName", ""): pod["metadata"]["name"] for pod in pods}
 
-    def log(self, pod: str, container: str, lines: int = _LOG_LINES) -> list[str]:
+    def log(
+        self, pod: str, container: str, lines: int = _LOG_LINES, timeout_s: float | None = None
+    ) -> list[str]:
         """Return the last lines of a container's log."""
         query = {"container": container, "tailLines": str(lines)}
-        return self._api.text(f"{paths.pods(self.namespace)}/{pod}/log", query).splitlines()
+        path = f"{paths.pods(self.namespace)}/{pod}/log"
+        return self._api.text(path, query, timeout_s).splitlines()
 
     # ---- writes ----------------------------------------------------------------------------------
 

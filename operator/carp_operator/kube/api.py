@@ -38,8 +38,8 @@ from .kubeconfig import load_kubeconfig
 
 _TIMEOUT_S = (5.0, 30.0)
 """The connect timeout and the read timeout of an ordinary request."""
-_TEXT_TIMEOUT_S = (5.0, 5.0)
-"""The same timeouts for a log, which the API server fetches from a node that may be down."""
+_TEXT_TIMEOUT_S = 5.0
+"""Both timeouts for a log, which the API server fetches from a node that may be down."""
 SOCKET_OPTIONS = tcp_keepalive_socket_options(idle=5, interval=5, count=2)
 """TCP keepalive, which detects after 10 to 15 s that the server has vanished.
 
@@ -406,15 +406,16 @@ class Api:
             )
         return response
 
-    def text(self, path: str, query: Mapping[str, str]) -> str:
+    def text(self, path: str, query: Mapping[str, str], timeout_s: float | None = None) -> str:
         """Get a plain-text resource, such as the log of a container."""
+        timeout_s = timeout_s or _TEXT_TIMEOUT_S
         try:
             response = self._send(
                 "GET",
                 path,
                 query,
                 header_params={"Accept": "*/*"},
-                _request_timeout=_TEXT_TIMEOUT_S,
+                _request_timeout=(timeout_s, timeout_s),
             )
         except ApiError as error:
             if not isinstance(error.__cause__, urllib3.exceptions.ReadTimeoutError):
@@ -424,7 +425,7 @@ class Api:
             raise ApiError(
                 0,
                 error.reason,
-                f"the API server did not deliver it within {_TEXT_TIMEOUT_S[1]:g} s",
+                f"the API server did not deliver it within {timeout_s:g} s",
             ) from error
         return response.decode(errors="replace")
 

@@ -147,7 +147,7 @@ class FakeApi:
         assert body is not None
         return self._patch(path, body, (query or {})["fieldManager"])
 
-    def text(self, path: str, query: Mapping[str, str]) -> str:
+    def text(self, path: str, query: Mapping[str, str], _timeout_s=None) -> str:
         self._check(path)
         node = path.removesuffix("/log").rpartition("/agent-")[2]
         log = self.logs[node] if query["container"] == "sidecar" else self.detour_logs.get(node)

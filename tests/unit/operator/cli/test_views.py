@@ -483,7 +483,7 @@ def test_timeline_reads_the_logs_of_the_members_and_names_those_that_have_none()
 
 @pytest.mark.parametrize("container, whose", [("sidecar", "node-a"), ("detour", "the detour on node-a")])
 def test_timeline_says_why_a_request_for_a_log_failed(monkeypatch, container, whose):
-    def text(_path, query):
+    def text(_path, query, _timeout_s):
         if query["container"] == container:
             raise Refused(0, "the API server did not deliver it within 5 s", "Unreachable")
         return ""
