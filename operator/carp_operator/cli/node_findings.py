@@ -185,10 +185,8 @@ def _avoided_host_findings(
     # ``first`` is the node that first noticed the silence. A detour without ``has_rules``, as in a
     # cluster without kube-proxy, only reports a host and does not avoid it.
     for name, (since, first, has_rules) in find_avoided(nodes, snapshot.carp_nodes).items():
-        is_returning = (
-            name not in silent
-            and snapshot.carp_nodes[first].detour.host_states[name] == "Returning"
-        )
+        state = snapshot.carp_nodes[first].detour.host_states[name]
+        is_returning = name not in silent and (state == "Returning" or snapshot.is_back(name))
         if is_returning and not has_rules:
             continue  # The host is back, and the detour has no rules that would still avoid it.
         message = f"it stopped answering {first} {age(since, now)} ago"

@@ -319,12 +319,7 @@ class Snapshot:
         A host is Silent at first, and Dead after a longer silence. If the nodes disagree, Dead
         wins.
         """
-        if self.nodes is None:
-            ready = {
-                member.node for group in self.groups for member in group.members if member.ready
-            }
-        else:
-            ready = self.live_nodes()
+        ready = self._reporting_nodes()
         reports = {
             name: carp_node.detour.host_states
             for name, carp_node in self.carp_nodes.items()
@@ -335,24 +330,36 @@ class Snapshot:
         silent = _merge_silent_states(
             states for name, states in reports.items() if name not in suspects
         )
-        return {host: state for host, state in silent.items() if not self._is_back(host, ready)}
+        return {host: state for host, state in silent.items() if not self.is_back(host)}
 
-    def _is_back(self, host: str, ready: set[str]) -> bool:
-        """Return whether only a minority calls a host silent, and the host has reported since.
+    def is_back(self, host: str) -> bool:
+        """Return whether a host has reported since each vote against it, and other nodes agree.
 
-        The nodes of a large cluster withdraw their votes in turn, which can take minutes.
+        The nodes of a large cluster withdraw their votes in turn, which can take minutes. So it is
+        enough that the votes are a minority, or that a still newer report has none.
         """
         accused = self.carp_nodes.get(host)
         if len(self.carp_nodes) <= SMALL_CLUSTER_NODES or not (accused and accused.reported_at):
             return False
-        others = [self.carp_nodes[name] for name in (ready - {host}) & self.carp_nodes.keys()]
-        voted_at = [
-            node.reported_at or math.inf
-            for node in others
-            if node.detour.host_states.get(host) in ("Silent", "Dead")
-        ]
-        is_majority = 2 * len(voted_at) > len(others)
-        return not is_majority and all(at < accused.reported_at for at in voted_at)
+        voted_at = []
+        cleared_at = []
+        for name in (self._reporting_nodes() - {host}) & self.carp_nodes.keys():
+            node = self.carp_nodes[name]
+            if node.detour.host_states.get(host) in ("Silent", "Dead"):
+                voted_at.append(node.reported_at or math.inf)
+            else:
+                cleared_at.append(node.reported_at or 0.0)
+        if any(at >= accused.reported_at for at in voted_at):
+            return False
+        return len(voted_at) <= len(cleared_at) or any(
+            at > accused.reported_at for at in cleared_at
+        )
+
+    def _reporting_nodes(self) -> set[str]:
+        """Return the nodes whose reports about other hosts count."""
+        if self.nodes is None:
+            return {one.node for group in self.groups for one in group.members if one.ready}
+        return self.live_nodes()
 
     def mark_of(self, host: str, since: str) -> EventSnapshot | None:
         """Return the last Event about the host's marked pods that is not older than ``since``."""

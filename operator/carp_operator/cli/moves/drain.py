@@ -201,7 +201,8 @@ def _check_can_wait(snapshot: Snapshot, node: str) -> None:
     nodes = snapshot.nodes or {}
     is_not_ready = node in nodes and not nodes[node].ready
     # A node is "avoided" if it has stopped answering the pings of the other nodes.
-    if is_not_ready or node in find_avoided(nodes, snapshot.carp_nodes):
+    is_avoided = node in find_avoided(nodes, snapshot.carp_nodes) and not snapshot.is_back(node)
+    if is_not_ready or is_avoided:
         raise OperatorError(
             f"{node} has stopped answering, so its count of connections is old; "
             "if it is down, it has no connections to wait for"

@@ -78,6 +78,24 @@ def test_a_drain_does_not_rely_on_a_dead_node():
     assert run(api, "drain", "--simulate", "node-a")[0] == 1
 
 
+def accusing(nodes, voters, reported_ago_s, cleared_ago_s=30):
+    """A cluster in which some nodes called node-b dead 10 s ago."""
+
+    def written(body, ago_s):
+        if ago_s is not None:
+            body["status"]["heartbeat"] = {"time": ago(ago_s), "periodSeconds": 60}
+        return body
+
+    others = [f"other-{number}" for number in range(nodes - len(NODES))]
+    return FakeApi(
+        *map(node, [*NODES, *others]),
+        group("web", member("node-a", "Master"), member("node-b", "Backup")),
+        *(written(avoiding(name), cleared_ago_s) for name in ["node-a", "node-c", *others[voters:]]),
+        *(written(avoiding(name, node_b="Dead"), 10) for name in others[:voters]),
+        written(avoiding("node-b"), reported_ago_s),
+    )
+
+
 @pytest.mark.parametrize(
     "nodes, voters, reported_ago_s, is_back",
     [(11, 5, 5, True), (11, 6, 5, False), (11, 1, 20, False), (11, 1, None, False), (10, 1, 5, False)],
@@ -85,20 +103,15 @@ def test_a_drain_does_not_rely_on_a_dead_node():
 def test_a_drain_ignores_a_minority_whose_reports_are_older_than_that_of_the_accused_node(
     nodes, voters, reported_ago_s, is_back
 ):
-    def written(body, ago_s):
-        if ago_s is not None:
-            body["status"]["heartbeat"] = {"time": ago(ago_s), "periodSeconds": 60}
-        return body
-
-    others = [f"other-{number}" for number in range(nodes - len(NODES))]
-    api = FakeApi(
-        *map(node, [*NODES, *others]),
-        group("web", member("node-a", "Master"), member("node-b", "Backup")),
-        *(written(avoiding(name), 30) for name in ["node-a", "node-c", *others[voters:]]),
-        *(written(avoiding(name, node_b="Dead"), 10) for name in others[:voters]),
-        written(avoiding("node-b"), reported_ago_s),
-    )
+    api = accusing(nodes, voters, reported_ago_s)
     assert (run(api, "drain", "--simulate", "node-a")[0] == 0) is is_back
+
+
+@pytest.mark.parametrize("reported_ago_s, cleared_ago_s, is_back", [(5, 2, True), (5, 7, False), (20, 2, False)])
+def test_a_node_that_has_returned_is_not_blamed_until_all_votes_are_withdrawn(reported_ago_s, cleared_ago_s, is_back):
+    api = accusing(11, 8, reported_ago_s, cleared_ago_s)
+    assert (run(api, "status", "--check")[0] == 0) is is_back
+    assert ("has stopped answering" not in run(api, "drain", "--wait", "--timeout=1s", "node-b")[2]) is is_back
 
 
 def test_the_next_member_replaces_a_successor_that_is_not_ready():
