@@ -8,6 +8,7 @@ daemon on the node knows its interfaces better than the operator's cache does.
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address
 
 from carp_common.group_entry import GroupEntry
@@ -185,11 +186,18 @@ def _missing_interface(group: CarpGroup, node: Node, carp_node: CarpNode) -> _In
         return _Ineligible(f"without an interface {group.interface}")
     if group.interface_pattern:
         return _Ineligible(f"without an interface whose name matches {group.interface_pattern!r}")
+    subnets = _usable_subnets(carp_node.interfaces, node.pod_subnets)
+    return _Ineligible(f"{_OTHER_SUBNET} {group.addresses[0]}", subnets)
+
+
+@lru_cache(1024)
+def _usable_subnets(interfaces: tuple[Interface, ...], of_pods: frozenset[str]) -> frozenset[str]:
+    """Return the subnets of a node. The cache lets all groups share one set for each node."""
     # A point-to-point or host network has no room for a virtual IP.
     subnets = frozenset(
         str(address.network)
-        for interface in carp_node.interfaces
+        for interface in interfaces
         for address in interface.addresses
         if address.network.num_addresses > 2
     )
-    return _Ineligible(f"{_OTHER_SUBNET} {group.addresses[0]}", subnets - node.pod_subnets)
+    return subnets - of_pods
