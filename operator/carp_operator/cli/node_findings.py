@@ -4,6 +4,7 @@
 """
 
 import functools
+import math
 from collections.abc import Collection, Iterable, Mapping
 
 from carp_operator.api.group import parse_time
@@ -186,7 +187,8 @@ def _avoided_host_findings(
     # cluster without kube-proxy, only reports a host and does not avoid it.
     for name, (since, first, has_rules) in find_avoided(nodes, snapshot.carp_nodes).items():
         state = snapshot.carp_nodes[first].detour.host_states[name]
-        is_returning = name not in silent and (state == "Returning" or snapshot.is_back(name))
+        is_back = state == "Returning" or _is_ready_after_votes(snapshot, nodes[name])
+        is_returning = is_back and name not in silent
         if is_returning and not has_rules:
             continue  # The host is back, and the detour has no rules that would still avoid it.
         message = f"it stopped answering {first} {age(since, now)} ago"
@@ -205,6 +207,19 @@ def _avoided_host_findings(
         yield name, Finding(Level.NOTE if is_returning else Level.LOOK, Note.AVOIDED, message)
         if name in silent and (mark := snapshot.mark_of(name, since)):
             yield name, Finding(Level.NOTE, mark.reason, mark.note)
+
+
+def _is_ready_after_votes(snapshot: Snapshot, node: Node) -> bool:
+    """Return whether a node has become ready again since the last report that calls it silent.
+
+    In a large cluster, such reports are replaced only in turn. A newer heartbeat of the node would
+    prove nothing, because it may reach the API server and not the other nodes.
+    """
+    return all(
+        (voter.reported_at or math.inf) * 1000 < node.ready_since_ms
+        for voter in snapshot.carp_nodes.values()
+        if voter.detour.host_states.get(node.name) in ("Silent", "Dead")
+    )
 
 
 def _describe_resets(snapshot: Snapshot) -> str:

@@ -108,10 +108,19 @@ def test_a_drain_ignores_a_minority_whose_reports_are_older_than_that_of_the_acc
 
 
 @pytest.mark.parametrize("reported_ago_s, cleared_ago_s, is_back", [(5, 2, True), (5, 7, False), (20, 2, False)])
-def test_a_node_that_has_returned_is_not_blamed_until_all_votes_are_withdrawn(reported_ago_s, cleared_ago_s, is_back):
+def test_a_still_newer_report_without_a_vote_outweighs_a_majority(reported_ago_s, cleared_ago_s, is_back):
     api = accusing(11, 8, reported_ago_s, cleared_ago_s)
-    assert (run(api, "status", "--check")[0] == 0) is is_back
+    assert (run(api, "drain", "--simulate", "node-a")[0] == 0) is is_back
     assert ("has stopped answering" not in run(api, "drain", "--wait", "--timeout=1s", "node-b")[2]) is is_back
+
+
+@pytest.mark.parametrize("ready_ago_s, code", [(7, 0), (12, 1), (3600, 1)])
+def test_the_votes_from_before_a_reboot_do_not_fail_the_check_but_later_ones_do(ready_ago_s, code):
+    api = accusing(11, 1, 5)
+    rebooted = node("node-b")
+    rebooted["status"]["conditions"][0]["lastTransitionTime"] = ago(ready_ago_s)
+    api.put(rebooted)
+    assert run(api, "status", "--check")[0] == code
 
 
 def test_the_next_member_replaces_a_successor_that_is_not_ready():
