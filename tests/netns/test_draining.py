@@ -364,6 +364,10 @@ def test_the_command_fails_if_a_connection_was_reset(lab, clients):
     done = a.cli("handover", "web", "--drain")
     last_line = "web: 4 connections were reset, because the limit of 2s was over"
     assert (done.returncode, done.stdout.splitlines()[-1]) == (1, last_line)
+    assert a.cli("demote", "web", "--drain").returncode == 0
+    for command in "handover", "demote":
+        repeated = a.cli(command, "web", "--drain")
+        assert (repeated.returncode, repeated.stdout.splitlines()[-1]) == (1, last_line)
 
 
 @pytest.mark.slow

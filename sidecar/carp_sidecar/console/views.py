@@ -213,7 +213,7 @@ def _draining_detail(group: GroupStatus) -> str:
         return describe_draining(draining) or "no connection needs this host"
     if reason := why_not_drain(group):
         return f"a planned move resets the open connections, because {reason}"
-    return "the open connections continue here after a planned move"
+    return "the open connections continue here after a planned move to a host with drain_for"
 
 
 def missing_client_lists(status: SidecarStatus) -> list[str]:

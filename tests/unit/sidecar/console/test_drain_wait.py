@@ -106,6 +106,18 @@ def test_the_resets_of_an_earlier_move_do_not_count(demote):
     assert (code, out.splitlines()[-1]) == (0, "no connection needs this host")
 
 
+@pytest.mark.parametrize("command", ["demote", "handover"])
+@pytest.mark.parametrize(
+    "reset, result", [(0, "all connections have finished"), (1, "1 connection was reset, because of a filter")]
+)
+def test_a_command_that_is_repeated_after_the_end_gives_the_result(demote, command, reset, result):
+    ended = web("Idle", reset=reset, reason="of a filter" * reset)
+    if command == "demote":
+        ended["demotion"] = {"total": 128, "excluded": False, "reasons": [{"name": "manual", "amount": 128}]}
+    code, out, _ = demote(ended, command=command)
+    assert (code, out.splitlines()[-1]) == (reset, f"web: {result}")
+
+
 def test_with_json_the_progress_goes_to_stderr(demote):
     code, out, err = demote(web("Draining", connections=2), web("Idle"), options=["-o", "json"])
     assert (code, json.loads(out)["ok"]) == (0, True)
@@ -115,7 +127,7 @@ def test_with_json_the_progress_goes_to_stderr(demote):
 @pytest.mark.parametrize(
     "group, line",
     [
-        (web("Serving"), "the open connections continue here after a planned move"),
+        (web("Serving"), "the open connections continue here after a planned move to a host with drain_for"),
         (web("Off", reason="of a hook"), "a planned move resets the open connections, because of a hook"),
         (
             web("Serving") | {"client_list": UNSHARED | {"reset_after_s": 3}},
