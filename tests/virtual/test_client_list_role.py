@@ -1,9 +1,13 @@
 """What the daemon tells the client list about the role of its host."""
 
+import asyncio
 from ipaddress import ip_address
 
 import pytest
 
+from carp_common.status.notes import Level, notes_of
+from carp_sidecar.clients.draining import service as draining_service
+from carp_sidecar.clients.draining.census import Connections
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK
 from virtual.system import NoClients, kernel
@@ -119,3 +123,101 @@ def test_a_backup_names_two_masters_until_three_intervals_after_it_has_heard_bot
     world.run(0.001)
     b.cut_power()
     assert 0.4 < world.until(lambda: not role(c).rivals) < 0.61
+
+
+def obstacles(role):
+    return role.must_not_drain, role.must_not_begin_draining
+
+
+def test_only_a_group_that_drains_names_an_own_address_for_each_family(world, role):
+    (a,) = world.add_hosts(1)
+    web = group(addresses=[VIP4, "10.77.0.101", VIP6], drain_for="1m")
+    plain = group("plain", 2, addresses=["10.77.0.102"])
+    absent = group("absent", 3, addresses=["10.77.0.103"], interface="eth7", drain_for="1m")
+    a.configure(web, plain, absent).start()
+    world.run(2)
+    assert [str(ip_address(one)) for one in role(a).own_addresses] == [a.address, "fd77::1"]
+    assert obstacles(role(a)) == ("", "")
+    assert role(a, "plain").own_addresses == role(a, "absent").own_addresses == ()
+    assert role(a, "removed").must_not_drain == "the sidecar stopped, or the group was removed"
+
+
+@pytest.mark.parametrize("demotion, must_stop", [(2, ""), ("Exclude", "the health check db excluded this host")])
+def test_a_failing_check_prevents_a_draining_but_ends_one_only_if_it_excludes(world, role, demotion, must_stop):
+    (a,) = world.start_group(1, drain_for="1m", health_checks=[CHECK | {"name": "db", "demotion": demotion}])
+    a.service().exit_code = 1
+    world.until(lambda: role(a).must_not_begin_draining)
+    assert obstacles(role(a)) == (must_stop, "the health check db failed")
+
+
+def test_a_host_may_drain_after_demote_but_not_after_resign(world, role):
+    (a,) = world.start_group(1, drain_for="1m")
+    a.request("demote", amount=1)
+    assert obstacles(role(a)) == ("", "")
+    a.request("resign")
+    assert role(a).must_not_drain == "this host resigned"
+
+
+def test_a_host_without_a_carrier_must_not_begin_to_drain(world, role):
+    (a,) = world.add_hosts(1)
+    a.plug_in(world.add_segment(), "eth9", "10.99.0.1/24")
+    world.start_in_order(a.configure(group(advert_interface="eth9", drain_for="1m")))
+    a.unplug()
+    world.run(0.1)
+    assert role(a).must_not_drain == ""
+    assert "this host" in role(a).must_not_begin_draining
+
+
+@pytest.mark.parametrize(
+    "fields, reason", [({"hook": ["/hook"]}, "the setting has no effect with a hook"), ({}, "probe_port is 0")]
+)
+def test_the_status_says_why_a_group_with_drain_for_does_not_drain(world, fields, reason):
+    (a,) = world.add_hosts(1)
+    world.start_in_order(a.configure(group(drain_for="1m", **fields), probe_port=0))
+    draining = a.group()["draining"]
+    assert draining.pop("reason").startswith(reason)
+    assert draining == {"state": "Off", "connections": 0, "remaining_s": 0, "reset": 0}
+    a.reload(group(**fields), probe_port=0)
+    assert "draining" not in a.group()
+
+
+class KernelWithOneSocket:
+    """Stands for all IO of the draining. Each probe returns."""
+
+    problem = ""
+
+    def __init__(self):
+        self.sockets = {ip_address("10.77.0.200").packed + ip_address(VIP4).packed + bytes(4): b"handle"}
+
+    def set(self, owner, desired):
+        pass
+
+    async def settle(self):
+        pass
+
+    async def returns(self, probe):
+        return await asyncio.sleep(0.4, True)
+
+    async def take(self, addresses, **_):
+        return await asyncio.sleep(0.4, Connections(dict(self.sockets)))
+
+
+@pytest.mark.parametrize("has_client_list", [True])
+def test_the_status_follows_a_draining_from_the_handover_to_the_last_connection(world, monkeypatch):
+    host_io = KernelWithOneSocket()
+    for name in ("DrainKernel", "Census", "Prober"):
+        monkeypatch.setattr(draining_service, name, lambda *_: host_io)
+
+    def shown(host):
+        notes = [note.summary for note in notes_of(host.group()) if note.level is Level.INFO]
+        return host.group()["draining"]["state"], host.group()["draining"]["connections"], notes
+
+    a, b = world.start_group(2, drain_for="1m")
+    world.run(2)
+    assert (shown(a), shown(b)) == (("Serving", 0, []), ("Idle", 0, []))
+    a.request("handover")
+    world.run(4)
+    assert (shown(a), shown(b)) == (("Draining", 1, ["draining"]), ("Serving", 0, []))
+    host_io.sockets.clear()
+    world.run(1)
+    assert (shown(a), a.group()["draining"]["reset"]) == (("Idle", 0, []), 0)

@@ -1,22 +1,36 @@
 """When connection draining begins and ends, on a virtual clock. tests/netns/test_draining.py has the packets."""
 
 import asyncio
+import io
+from concurrent.futures import Executor, Future
 from dataclasses import replace
 from functools import partial
 from ipaddress import ip_address
 
 import pytest
 
-from carp_sidecar.clients.draining import census
+from carp_sidecar.clients.draining import census, prober, rules
 from carp_sidecar.clients.draining.census import Connections
 from carp_sidecar.clients.draining.drain import Shared
 from carp_sidecar.clients.draining.group import GroupDrainer
+from carp_sidecar.clients.draining.prober import Probe
 from carp_sidecar.clients.draining.rules import MAX_FORMER_MASTERS
 from carp_sidecar.clients.draining.state import Passed, Served, Tracked
 from carp_sidecar.clients.draining.timing import REPEAT_S
 from carp_sidecar.clients.stream import Kind, Message
 from carp_sidecar.clients.table import client_of, server_of
-from unit.sidecar.clients.fake_members import CONFIG, LOCAL6, POD, V4, V6, members, on_virtual_clock
+from unit.sidecar.clients.fake_members import (
+    CONFIG,
+    LOCAL6,
+    POD,
+    V4,
+    V6,
+    VIP4,
+    VIP6,
+    connection,
+    members,
+    on_virtual_clock,
+)
 
 DRAINING = replace(CONFIG, drain_for_s=60)
 
@@ -212,6 +226,7 @@ async def test_a_family_without_an_own_address_is_reset_and_reported():
     a.role = a.role._replace(own_addresses=a.role.own_addresses[:1])
     await hand_over(a, b)
     assert (a.sockets, status(a, "state", "reset")) == ({V4}, ("Draining", 1))
+    assert "no address of its own" in status(a, "reason")[0]
 
 
 @on_virtual_clock
@@ -231,6 +246,203 @@ async def test_a_master_agrees_only_as_long_as_it_has_a_ttl_for_another_former_m
         for host in range(MAX_FORMER_MASTERS + 1):
             member.group._member.drainer.receive(Message(Kind.DRAIN, home=bytes([10, 0, 0, host])), replies.append)
     assert replies == [Message(Kind.PASSING, home=a.role.own_addresses[0])] * MAX_FORMER_MASTERS
+
+
+@pytest.mark.parametrize("change", [{"drain_for_s": 0}, {"addresses": (VIP4,)}], ids=["setting", "address"])
+@on_virtual_clock
+async def test_a_reload_that_removes_the_setting_or_an_address_ends_its_draining(change):
+    a, b = await draining_members()
+    await hand_over(a, b)
+    a.group.configure(replace(DRAINING, **change))
+    await asyncio.sleep(2)
+    remaining = {V4} if "addresses" in change else set()
+    assert (a.sockets, status(a, "reason")) == (remaining, ("the configuration of the group changed",))
+    assert len(a.kernel.of_kind(Tracked)) == len(remaining)
+
+
+@on_virtual_clock
+async def test_a_reload_of_the_master_stops_the_passing_only_in_the_family_whose_addresses_change():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    a.is_cut_off = True  # A repeated request would begin the passing again.
+    b.group.configure(replace(DRAINING, addresses=(VIP4,)))
+    await asyncio.sleep(0.01)
+    assert b.kernel.of_kind(Passed) == [Passed((VIP4.packed,), a.role.own_addresses[0])]
+
+
+@on_virtual_clock
+async def test_a_master_without_the_setting_passes_no_packets():
+    a, b = await draining_members()
+    b.group.configure(CONFIG)
+    await hand_over(a, b, wait_s=1)
+    assert b.kernel.of_kind(Passed) == []
+    await asyncio.sleep(3)
+    assert (a.sockets, status(a, "state", "reset")) == (set(), ("Idle", 4))
+    assert status(a, "reason")[0].startswith("no master agreed")
+
+
+@pytest.mark.parametrize("obstacle", ["must_not_drain", "must_not_begin_draining"])
+@on_virtual_clock
+async def test_a_master_that_must_not_drain_reports_its_resets_until_it_is_master_again(obstacle):
+    a, b = await draining_members()
+    a.role = a.role._replace(**{obstacle: "of a test"})
+    await hand_over(a, b)
+    assert (a.kernel.probes, status(a, "state", "reset", "reason")) == ([], ("Idle", 3, "of a test"))
+    a.role = a.role._replace(**{obstacle: ""})
+    await hand_over(b, a)
+    assert status(a, "state", "connections", "remaining_s", "reset", "reason") == ("Serving", 0, 0, 0, "")
+
+
+@on_virtual_clock
+async def test_a_check_that_fails_is_a_warning_on_the_master_but_ends_no_draining():
+    a, b = hosts = await draining_members()
+    await hand_over(a, b)
+    for host in hosts:
+        host.role = host.role._replace(must_not_begin_draining="of a check")
+    await asyncio.sleep(5)
+    assert [status(host, "state", "reason") for host in hosts] == [("Draining", ""), ("Serving", "of a check")]
+
+
+@on_virtual_clock
+async def test_the_end_of_a_draining_with_resets_is_logged_with_the_error_of_the_kernel(caplog):
+    caplog.set_level("INFO", "carp_sidecar.clients")
+    a, b = await draining_members()
+    a.kernel.is_filtered = True
+    a.kernel.problem = "of the kernel"
+    await hand_over(a, b)
+    ends = [one for one in caplog.messages if one.startswith("draining has ended")]
+    assert ends == ["draining has ended, and 2 of its connections were reset, because of the kernel"] * 2
+    await hand_over(b, a)
+    assert status(a, "state", "reset") == ("Serving", 0)
+
+
+@on_virtual_clock
+async def test_a_nat_entry_that_an_earlier_failover_has_left_is_not_waited_for():
+    a, b = await draining_members()
+    a.sockets.clear()
+    a.kernel.translated = {connection("192.0.2.202")}
+    await hand_over(a, b)
+    assert status(a, "state", "reset") == ("Idle", 0)
+
+
+@on_virtual_clock
+async def test_a_group_that_closes_resets_its_connections_and_leaves_nothing_in_the_kernel():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    a.role = a.role._replace(must_not_drain="the sidecar stopped")
+    await a.group.close()
+    assert (a.sockets, a.kernel.translated, set(a.kernel.desired.values())) == (set(), set(), {None})
+
+
+@on_virtual_clock
+async def test_a_link_local_address_is_not_drained():
+    a, b = await draining_members(config=replace(DRAINING, addresses=(VIP4, VIP6, ip_address("fe80::10"))))
+    await hand_over(a, b)
+    assert {one.addresses for one in a.kernel.of_kind(Served)} == {(VIP4.packed,), (VIP6.packed,)}
+
+
+@on_virtual_clock
+async def test_a_master_that_steps_down_passes_packets_for_another_half_second():
+    a, b, c = await draining_members(3)
+    await hand_over(a, b, c)
+    await hand_over(b, c, a, wait_s=0.45)
+    assert len(b.kernel.of_kind(Passed)) == 2
+    await asyncio.sleep(0.1)
+    assert b.kernel.of_kind(Passed) == []
+
+
+async def test_each_group_gets_the_connections_at_all_its_addresses_from_one_search(monkeypatch):
+    found = {
+        b"1111": Connections({V4: b"first"}, {POD: "entry"}, has_services=True),
+        b"2222": Connections({V6: b"second"}),
+        b"3333": Connections({LOCAL6: b"third"}),
+    }
+    searched = []
+    monkeypatch.setattr(census, "_search", lambda addresses, _: searched.append(addresses) or found)
+    searches = census.Census()
+    results = await asyncio.gather(searches.take([b"1111", b"2222"]), searches.take([b"3333"]))
+    searches.close()
+    assert results == [Connections({V4: b"first", V6: b"second"}, {POD: "entry"}, has_services=True), found[b"3333"]]
+    assert searched == [set(found)]
+
+
+@on_virtual_clock
+async def test_a_master_passes_packets_again_when_a_former_master_asks_after_a_silence():
+    a, b = await draining_members()
+    request = Message(Kind.DRAIN, home=b.role.own_addresses[0])
+    for _ in range(2):
+        a.group._member.drainer.receive(request, lambda _: None)
+        await asyncio.sleep(0.1)
+        assert len(a.kernel.of_kind(Passed)) == 1
+        await asyncio.sleep(3)
+        assert a.kernel.of_kind(Passed) == []
+
+
+@on_virtual_clock
+async def test_a_master_ignores_the_end_of_a_draining_that_it_does_not_know():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    b.group._member.drainer.receive(Message(Kind.DRAINED, home=bytes([192, 0, 2, 9])), lambda _: None)
+    await asyncio.sleep(0.01)
+    assert len(b.kernel.of_kind(Passed)) == 2
+
+
+@on_virtual_clock
+async def test_a_probe_without_a_connection_goes_from_the_virtual_ip_to_the_master():
+    a, b = await draining_members()
+    a.sockets.clear()
+    a.kernel.translated.clear()
+    await hand_over(a, b)
+    own, master = a.role.own_addresses[0], b.role.own_addresses[0]
+    assert Probe(VIP4.packed, master, own, master) in a.kernel.probes
+
+
+class NoThread(Executor):
+    """Runs each function at once, because the virtual clock would not wait for a thread."""
+
+    def __init__(self, *_):
+        pass
+
+    def submit(self, function, *arguments):
+        future = Future()
+        future.set_result(function(*arguments))
+        return future
+
+
+@on_virtual_clock
+async def test_only_the_first_and_the_last_search_of_a_draining_skip_the_rest(monkeypatch):
+    now, began = asyncio.get_running_loop().time, []
+    monkeypatch.setattr(census, "ThreadPoolExecutor", NoThread)
+    monkeypatch.setattr(census, "_search", lambda *_: began.append(now()) or {b"1234": Connections()})
+    searches = census.Census()
+    for options in ({}, {}, {"is_first": True}, {}, {"is_last": True}):
+        await asyncio.wait_for(searches.take([b"1234"], **options), 1)
+    assert began == pytest.approx([0, 0.4, 0.4, 0.8, 0.8], abs=0.01)
+
+
+@on_virtual_clock
+async def test_one_round_sends_the_probes_that_have_a_master_and_tells_each_whether_it_has_returned(monkeypatch):
+    unanswered, remote, local, lost = (bytes([192, 0, 2, number]) for number in range(10, 14))
+    own, master, client, container = (bytes([192, 0, 2, number]) for number in (1, 2, 200, 201))
+    sent = []
+    monkeypatch.setattr(prober, "ThreadPoolExecutor", NoThread)
+    monkeypatch.setattr(prober, "Netfilter", io.BytesIO)
+    monkeypatch.setattr(prober, "next_hop", lambda address: (7 if address == container else 2, address))
+    monkeypatch.setattr(prober, "read_elements", lambda *_: [remote, local])
+    monkeypatch.setattr(prober.segments, "send", lambda size, segments, via: sent.append((size, *segments, via)))
+    probes = [
+        Probe(unanswered, client, own, b""),
+        Probe(remote, client, own, master),
+        Probe(local, container, own, master),
+        Probe(lost, lost, own, master),
+    ]
+    rounds = prober.Prober({4: "table"})
+    assert await asyncio.gather(*map(rounds.returns, probes)) == [False, True, True, False]
+    rounds.close()
+    assert asyncio.get_running_loop().time() == pytest.approx(REPEAT_S, abs=0.01)
+    # A client on this host is replaced by the master, or a reverse path filter would drop the probe.
+    ends = (remote, client), (local, master), (lost, master)
+    assert sent == [(4, rules.probe(*pair, own), master) for pair in ends]
 
 
 async def test_the_connections_are_prepared_again_after_a_search_has_failed(monkeypatch):

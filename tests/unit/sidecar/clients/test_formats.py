@@ -86,6 +86,14 @@ def test_a_batch_of_reports_shows_a_client_that_was_reset_and_has_used_its_port_
     assert (key in batch.reopened) is is_reopened
 
 
+@pytest.mark.parametrize("flags, hook, is_aborted", [(0x04, 4, True), (0x04, 0, False), (0x11, 4, False)])
+def test_only_a_reset_that_this_host_sends_counts_as_an_abort(flags, hook, is_aborted):
+    packet = encode_tickle(bytes(range(12)), NUMBERS, with_syn=False)
+    aborted = []
+    batch = reports.parse_batch_untrusted(report(packet[:33] + bytes([flags]) + packet[34:], hook), aborted)
+    assert aborted == (list(batch.records) if is_aborted else [])
+
+
 def test_an_outgoing_connection_does_not_become_a_client_within_a_batch():
     packet = encode_tickle(bytes(range(12)), NUMBERS, with_syn=False)
     syn_ack, fin, ack = (report(packet[:33] + bytes([flags]) + packet[34:], hook=0) for flags in b"\x12\x11\x10")

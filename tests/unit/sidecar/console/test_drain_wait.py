@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from carp_sidecar.cli import main
-from carp_sidecar.console import drain_wait, views
+from carp_sidecar.console import client, drain_wait, views
 from unit.fake_daemon import group_status
 from unit.sidecar.served_daemon import MASTER, Served
 
@@ -82,6 +82,17 @@ def test_a_master_that_would_reset_its_connections_is_not_demoted(demote, group,
     code, out, err = demote(group)
     assert (code, out) == (1, "")
     assert f"nothing was moved, because group web cannot drain: {why}" in err
+
+
+def test_a_master_is_asked_to_hand_over_before_the_wait(demote, monkeypatch):
+    monkeypatch.setattr(client, "handover", lambda _: 7)
+    assert demote(web("Serving"), command="handover") == (7, "", "")
+
+
+def test_a_master_without_a_client_list_in_its_status_may_drain(demote):
+    master = web("Serving")
+    del master["client_list"]
+    assert demote(master, web("Idle"))[0] == 0
 
 
 def test_a_second_handover_resumes_the_wait(demote):
