@@ -63,6 +63,20 @@ def test_a_backup_without_its_default_route_ranks_above_one_that_cannot_serve(wo
     assert world.watch(2)[-1] == "c"
 
 
+def test_a_backup_with_priority_0_is_a_fault_only_if_there_is_no_other(world):
+    for host, priority in zip(world.add_hosts(3), (200, 100, 0), strict=True):
+        host.configure(group(priority=priority))
+    a, b, _ = world.start_in_order(*world.hosts)
+    world.run(11)
+    assert a.group()["failover"] == {"known": True, "successor": b.address, "faults": []}
+    b.stop()
+    world.run(11)
+    assert shown(a) == ("none", True)
+    failover = a.group()["failover"]
+    assert (failover["known"], [fault["reason"] for fault in failover["faults"]]) == (True, ["NoBackup"])
+    assert "all backups have priority 0" in text(a)
+
+
 def test_a_handover_is_no_fault(world):
     a, *_ = hosts = world.start_group(3)
     world.run(11)

@@ -87,6 +87,16 @@ def test_without_a_delay_the_address_stays_away_from_a_flapping_carrier(world, s
     assert starts(world) == expected + "a"
 
 
+def test_a_lost_carrier_during_the_minute_after_flapping_starts_the_minute_again(world):
+    a, _ = start(world)
+    flap(world, count=3)
+    world.run(20)
+    flap(world, count=1, up_s=58)
+    assert not a.has(VIP4)
+    world.run(4)
+    assert a.has(VIP4)
+
+
 def test_each_blink_of_a_carrier_that_has_settled_starts_the_service_once(world):
     start(world)
     flap(world, count=3, down_s=0.2, up_s=5)

@@ -102,6 +102,28 @@ def test_a_member_that_is_listed_under_another_of_its_addresses_is_no_fault(worl
     assert [logged(host, "peers.addresses") for host in hosts] == [[], []]
 
 
+def test_members_that_list_each_other_send_no_list_checks(world, monkeypatch):
+    checks = []
+    monkeypatch.setattr(PeerListChecker, "_send", lambda *call: checks.append(call))
+    a, b = world.add_hosts(2)
+    world.start_in_order(a.configure(unicast(a, b.address)), b.configure(unicast(b, a.address)))
+    a.request("demote", amount=1)
+    runner = b.daemon._runners["web"]
+    for _ in range(30):
+        world.run(0.1)
+        assert runner.ownership.defends_addresses
+    assert checks == []
+
+
+def test_a_packet_of_an_unlisted_member_from_another_address_does_not_interrupt_its_check(world):
+    a, _, c = start_with_unlisted_member(world)
+    world.run(6)
+    expected = faults(a)
+    send_from(world, "10.77.0.200", a, unicast_adverts(c, world.now - 1)[-1][IPV4_HEADER:])
+    world.run(0.1)
+    assert faults(a) == expected != []
+
+
 def test_a_proven_fault_costs_the_other_members_few_packets_and_ends_with_the_interface(world, monkeypatch):
     a, b, c = start_with_unlisted_member(world)
     world.run(6)

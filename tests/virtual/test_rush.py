@@ -8,6 +8,7 @@ from carp_protocol.election.failure_detector import FailureDetector
 from carp_sidecar.clients.master import Master
 from carp_sidecar.runtime.rush import LONGEST_RUSH_S, Rush
 from lab.hosts.sidecar import VIP4, group
+from virtual.kernel import Mood
 from virtual.tcp import ClientConnection
 from virtual.world import World
 
@@ -136,6 +137,25 @@ def test_a_rush_that_keeps_making_progress_ends_after_half_a_second(world):
         rush.join(world.now)
         world.run(0.01)
     assert ended == [pytest.approx(began + LONGEST_RUSH_S)]
+
+
+def test_a_rush_without_progress_ends_after_a_moment(world):
+    (a,) = world.start_group(1)
+    began, ended = world.now, []
+    rush = Rush(a.loop, lambda function: function())
+    rush.join("stuck")
+    rush.afterwards(lambda: ended.append(world.now))
+    world.run(LONGEST_RUSH_S)
+    assert ended == [pytest.approx(began + 0.05)]
+
+
+def test_a_group_that_takes_over_in_a_handover_holds_up_no_other_work(world):
+    a, b = start(world, [16])
+    b.kernel.mood = Mood.SILENT
+    a.request("handover")
+    world.until(lambda: b.daemon._runners["g1"].engine.state.holds_addresses)
+    assert not b.daemon._services.rush.is_on
+    b.kernel.mood = Mood.PROMPT
 
 
 def test_a_repetition_that_has_waited_long_first_looks_for_the_former_master(world):

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from lab.hosts.sidecar import VIP4, group
-from virtual.observe import logged, use_groups_of_operator, warns
+from virtual.observe import advertise_vrrp, logged, use_groups_of_operator, warns
 
 VIRTUAL_MAC = "00:00:5e:00:01:01"
 OTHER_VIP = "10.77.0.110"
@@ -53,6 +53,15 @@ def test_a_lone_member_that_will_use_unicast_keeps_the_mac_of_its_nic(world):
     assert (macs([a]), warns(a, "with unicast")) == ([None], True)
     a.reload(unicast(a, [a, b]))
     assert (world.watch(3), macs([a])) == (["a"], [None])
+
+
+def test_a_foreign_router_with_the_vhid_is_named_instead_of_the_advice_to_use_the_virtual_mac(world):
+    a, b = world.add_hosts(2)
+    world.start_in_order(a.configure(unicast(a, [a, b])))
+    for _ in range(4):
+        advertise_vrrp(world)
+        world.run(1)
+    assert (warns(a, "has advertised the VHID 1 with VRRP"), warns(a, "with unicast")) == (True, False)
 
 
 def test_the_virtual_mac_survives_restarts_and_a_power_cut_of_all_members(world):

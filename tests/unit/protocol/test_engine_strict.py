@@ -8,6 +8,7 @@ from itertools import pairwise
 import pytest
 
 from carp_protocol.effects import MasterDead, ProbeMaster, Reason, State, StateChanged, TakeAddresses
+from carp_protocol.election.advertiser import FOLLOW_UP_S
 from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_protocol.packets.messages import Kind
 from carp_protocol.settings.config import Detection, Preemption
@@ -325,3 +326,18 @@ def test_a_group_that_has_learned_of_a_death_stops_probing() -> None:
     backup.advance(0.06)
     assert backup.state() is State.MASTER
     assert not any(isinstance(effect, ProbeMaster) for effect in backup.effects())
+
+
+def test_a_postponed_repetition_is_dropped_once_another_advert_has_replaced_it() -> None:
+    _, member = watched()
+    member.engine.learn_of_death(MasterDead("10.0.0.1", Reason.MASTER_HOST_DEAD, member.now), member.now)
+    engine = member.engine
+    while member.state() is State.BACKUP:
+        member.advance(0.001)
+    member.now += FOLLOW_UP_S
+    assert engine.postpone_repetition(member.now)
+    engine.set_demotion("web", 1, member.now)
+    assert kinds(member.packets()) == [Kind.ADVERT]
+    due = engine.next_timer()
+    engine.resume_repetition(member.now)
+    assert engine.next_timer() == due

@@ -14,6 +14,7 @@ from carp_protocol.packets.header import (
     Header,
     checksum,
     decode_untrusted,
+    has_counter_0,
     looks_like_vrrp_untrusted,
     signed_part,
 )
@@ -203,3 +204,8 @@ def test_the_one_shape_that_collides_is_not_called_vrrp() -> None:
 def test_bad_packet_says_what_was_wrong() -> None:
     assert str(BadPacket("short", "3 bytes")) == "short: 3 bytes"
     assert str(BadPacket("short")) == "short"
+
+
+@pytest.mark.parametrize("counter", [0, 1, 1 << 63])
+def test_a_counter_of_0_is_recognized_without_decoding(counter: int) -> None:
+    assert has_counter_0(b"\xff" * 8 + counter.to_bytes(8) + b"\xff" * 20) is (counter == 0)

@@ -46,6 +46,11 @@ async def test_not_ready_names_the_group_and_the_interface() -> None:
         assert (await get(address, "/healthz"))[0] == 200
 
 
+async def test_a_lone_host_is_ready_again_when_its_address_conflict_is_over() -> None:
+    async with served(FakeDaemon(group_status(peers=[], address_conflicts=1))) as address:
+        assert await get(address, "/readyz") == (200, "ok\n")
+
+
 async def test_the_master_endpoint_reports_the_state() -> None:
     here = {"source": "172.27.27.3", "local": True}
     held, missing = ({"address": "172.27.27.13", "held": held} for held in (True, False))

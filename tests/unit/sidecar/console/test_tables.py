@@ -139,6 +139,12 @@ def test_wide_shows_more_and_every_address() -> None:
     assert "interface" in wide[1]
 
 
+def test_a_reason_for_rejections_that_has_no_words_is_shown_as_it_is() -> None:
+    group = group_status()
+    group["adverts"]["rejected"] = {"of-a-later-version": 3}
+    assert "3 rejected (of-a-later-version: 3)" in "\n".join(group_detail(status_document(group), group))
+
+
 def test_detail_names_every_fact() -> None:
     checks = [{"name": "web", "passing": True, "message": "HTTP status 200", "consecutive": 3}]
     checks.append({"name": "db", "passing": True, "message": "refused", "consecutive": 1, "last_passed": False})
