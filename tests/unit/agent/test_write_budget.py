@@ -89,3 +89,18 @@ def test_an_outage_of_the_api_server_does_not_align_the_heartbeats():
     agents = [Agent(f"node-{number}", nodes=100, size_bytes=93_000) for number in range(20)]
     assert all(agent.write(600.0) for agent in agents)
     assert len({agent.reporter.due for agent in agents}) == len(agents)
+
+
+@pytest.mark.parametrize("nodes, waits", [(10, False), (100, True)])
+def test_only_in_a_large_cluster_does_the_report_of_a_silent_host_wait_for_a_turn(nodes, waits):
+    agent = Agent(nodes=nodes, size_bytes=93_000)
+    agent.reporter.receive_detour(PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]})
+    assert (agent.write(10.0) is None) == waits
+
+
+def test_a_node_whose_sidecar_has_stopped_never_waits_for_a_turn():
+    agent = Agent(nodes=100, size_bytes=93_000)
+    agent.reporter.receive_untrusted(None)
+    assert agent.write(10.0)
+    agent.reporter.receive_detour(PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]})
+    assert agent.write(20.0)

@@ -3,9 +3,11 @@
 import json
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from carp_operator.cli import static_answers
 from carp_operator.cli.cluster import Cluster
 from carp_operator.cli.moves import control_plane
 from carp_operator.cli.session import Session
@@ -141,6 +143,7 @@ def exec_gives(monkeypatch, result):
         (FileNotFoundError(), "kubectl is not installed here"),
         (PermissionError(13, "Permission denied"), "kubectl does not start: Permission denied"),
         (subprocess.TimeoutExpired("kubectl", 5), "no answer within 5 s"),
+        ("", "failed: no answer"),
         ("null", "cannot read its status"),
         ('{"groups": [{"name": 1}]}', "cannot read its status"),
     ],
@@ -157,6 +160,7 @@ def test_what_exec_cannot_see_is_said_and_fails_only_with_an_unready_pod(monkeyp
     api.put(samples.static_pod("cp-2", ready=False))
     code, text = words(api, "status", "--check")
     assert (code, "cp-2 cannot take over: its pod is not ready" in text) == (1, True)
+    assert "not seen on cp-1 and cp-2" in text
 
 
 def test_no_pod_is_asked_about_a_carpgroup_or_without_static_pods(monkeypatch):
@@ -211,8 +215,11 @@ def test_a_watch_does_not_wait_for_the_pods_and_asks_them_every_five_seconds(mon
 
 def test_a_watch_does_not_repeat_a_forbidden_request(monkeypatch):
     calls = exec_gives(monkeypatch, FORBIDDEN)
-    clock, poll = watching()
-    for _ in range(100):
-        poll()
-        clock.sleep(60)
+    with ThreadPoolExecutor(1) as background:  # Its exit waits for any request that has been submitted.
+        with monkeypatch.context() as patch:
+            patch.setattr(static_answers, "ThreadPoolExecutor", lambda _: background)
+            clock, poll = watching()
+        for _ in range(100):
+            poll()
+            clock.sleep(60)
     assert len(calls) == 1

@@ -131,6 +131,13 @@ def test_a_death_that_takes_the_last_backup_says_so():
     assert "web   no other node could take over; repair a member, or add a node\n" in shown(api)
 
 
+def test_a_dead_node_does_not_hide_why_the_ready_members_have_no_master():
+    silent = {"ready": False, "state": "Unknown", "reason": "Silent", "message": "it has stopped responding"}
+    down = group("web", *members("", node_a=silent), conditions={"Ready": ("False", "NoMaster", "the hook fails")})
+    api = cluster(down, *(reporting(name, report("web"), **DEAD) for name in NODES[1:]))
+    assert "the hook fails" in shown(api)
+
+
 def test_a_node_that_still_reports_is_not_called_down():
     api = after_a_death(reporting("node-a", heartbeat={"time": ago(5), "periodSeconds": 60}))
     assert first_line(api).startswith("node-a is cut off from the other nodes for 23s; ")
@@ -161,6 +168,20 @@ def test_a_master_whose_agent_is_silent_counts_only_while_a_backup_hears_it():
     api.put_all(reporting(name, report("web", **HEARS), **OVERDUE) for name in NODES[1:])
     assert first_line(api) == "it is unknown whether web is served; 3 nodes need attention"
     assert "node-a(unconfirmed)" in shown(api)
+
+
+def test_a_backup_that_hears_nobody_does_not_confirm_a_master_whose_agent_is_silent():
+    backups = (reporting(name, report("web")) for name in NODES[1:])
+    api = cluster(reporting("node-a", report("web", "Master"), **OVERDUE), *backups)
+    assert first_line(api).startswith("it is unknown whether web is served")
+
+
+def test_the_report_of_a_backup_that_the_operator_calls_silent_does_not_count():
+    silent = {"ready": False, "state": "Unknown", "reason": "Silent", "message": "it has stopped responding"}
+    api = cluster(
+        group("web", *members(node_b=silent, node_c=silent)), reporting("node-a", report("web", "Master"), **OVERDUE)
+    )
+    assert "it is unknown whether web is served" in first_line(api)
 
 
 @pytest.mark.parametrize(
@@ -215,6 +236,18 @@ def test_the_groups_that_are_not_served_come_before_the_others():
     assert first_line(cluster(*down, group("db", *members()))) == (
         "3 groups are not served; the other 2 groups have a master"
     )
+
+
+@pytest.mark.parametrize("fields", [{"servicesWithoutPods": ["default/shop"]}, {"forwardingFault": "why"}])
+def test_an_outage_that_only_the_master_reports_so_far_puts_the_group_in_doubt(fields):
+    api = cluster(reporting("node-a", report("web", "Master", **fields)))
+    assert first_line(api).startswith("it is unknown whether web is served")
+
+
+def test_many_services_without_a_ready_pod_are_counted():
+    outages = [NO_POD | {"service": f"default/{name}"} for name in "xyz"]
+    body = group("web", *members(), conditions={"Unserved": ("True", "NoReadyPod", "why")}, unserved=outages)
+    assert first_line(cluster(body)) == "3 Services are not served; web has a master"
 
 
 def test_one_split_is_explained_once():

@@ -96,7 +96,8 @@ def test_the_log_of_a_silent_agent_is_read_unless_its_node_is_dead(is_ready):
     pod = {"kind": "Pod", "metadata": metadata, "spec": {"nodeName": "node-b"}, "status": {}}
     deployment, _ = silent_operator()
     api = healthy(silent, pod, deployment, node("node-b", ready=is_ready))
-    api.text = lambda _path, _query, timeout_s: line("the status cannot be written: no label") if timeout_s <= 1 else ""
+    logs = {"agent": line("the status cannot be written: no label")}
+    api.text = lambda _path, query, timeout_s: logs.get(query["container"], "") if timeout_s <= 1 else ""
     code, text = check(api)
     assert (code, "a write of the status of CarpNode node-b failed 30s ago: no label" in text) == (1, is_ready)
 

@@ -19,8 +19,8 @@ from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.node_labels import NodeLabels
 from carp_operator.controller.reconciler import Reconciler
 from carp_operator.groups.events import Event
-from carp_operator.groups.planner import Planner
-from carp_operator.groups.world import Changes
+from carp_operator.groups.planner import CarpNodeWrite, Plan, Planner
+from carp_operator.groups.world import Changes, KeyRing
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.metrics import Metrics
 from carp_operator.services.planner import ServicePlanner
@@ -397,6 +397,20 @@ async def test_whoever_waits_for_a_refused_write_is_told_until_it_succeeds(path,
     assert "refuses" not in told(cache, reconciler)["group"]
 
 
+@pytest.mark.parametrize(
+    "path, regarding",
+    [
+        (f"{OURS}/carpgroups/lan-1/status", ("CarpGroup", "", "lan-1", f"{OURS}/carpgroups/lan-1")),
+        ("/api/v1/namespaces/default/services/web/status", ("Service", "default", "web", "web")),
+    ],
+)
+async def test_an_object_whose_status_is_refused_gets_a_warning(path, regarding):
+    _, _, reconciler = await service_with_refused(path)
+    (event,) = (one for one in reconciler._normal_events._queue if one.reason == EventReason.WRITE_REFUSED)
+    assert (event.kind, event.namespace, event.group, event.uid) == regarding
+    assert event.warning
+
+
 @pytest.mark.parametrize("status", [409, 429, 504])
 async def test_conflicts_and_timeouts_stay_silent(status):
     _, cache, reconciler = await service_with_refused(f"{OURS}/carpgroups/lan-1", status)
@@ -421,14 +435,17 @@ async def test_further_failures_do_not_postpone_a_retry():
     assert reconciler._retry_at == 5.0
 
 
-@pytest.mark.parametrize("error, is_refused", [("exceeded quota", True), ("it is being terminated", False)])
-async def test_the_last_refused_event_is_tried_again(monkeypatch, error, is_refused):
+@pytest.mark.parametrize(
+    "status, error, is_refused",
+    [(403, "exceeded quota", True), (403, "it is being terminated", False), (409, "it exists already", False)],
+)
+async def test_the_last_refused_event_is_tried_again(monkeypatch, status, error, is_refused):
     monkeypatch.setattr(reconciler_module, "_RETRY_S", (0.01, 0.01))
     api = PickyApi()
     cache, reconciler = small_world(api)
 
     def refuse(path, body):
-        raise ApiError(403, "Forbidden", error)
+        raise ApiError(status, "", error)
 
     with monkeypatch.context() as patch:
         patch.setattr(api, "create", refuse)
@@ -483,3 +500,23 @@ async def test_a_service_whose_group_gets_no_key_is_told_the_reason(monkeypatch)
     monkeypatch.setitem(group.status.raw, "unserved", [outage])
     (write,) = plan_unserved(cache.world, (), dict.fromkeys(group.addresses, group), "2026-03-01T12:00:00Z")
     assert "lan-1 has no master, because the API server refuses to write the key" in write.condition["message"]
+
+
+async def test_the_outage_of_a_group_is_written_to_its_service(monkeypatch):
+    api, cache, reconciler = await service_with_refused("/no/such/path")
+    (group,) = cache.world.groups.values()
+    monkeypatch.setitem(group.status.raw, "unserved", [{"reason": "NoMaster", "message": "why"}])
+    cache.give_back(Changes(services=True))
+    await reconciler._reconcile()
+    conditions = api.written["/api/v1/namespaces/default/services/web/status"]["status"]["conditions"]
+    assert ("kubecarp.io/Unserved", "NoMaster") in [(one["type"], one["reason"]) for one in conditions]
+
+
+async def test_a_refused_key_does_not_hold_up_a_roll_call():
+    api = PickyApi()
+    cache, reconciler = small_world(api)
+    api.refused.add("/api/v1/namespaces/kubecarp-system/secrets/kubecarp-key-first")
+    put_group(api, cache, "first", "10.77.0.100")
+    ring = cache.world.groups["first"], KeyRing(sign="key-1", keys={"key-1": b"k"}, owner="group-first")
+    await reconciler._apply(Plan(rings=(ring,), carp_nodes=(CarpNodeWrite(name="a", owner_uid="node-a", groups=(), roll_call=1),)))
+    assert api.written[f"{OURS}/carpnodes/a"]["spec"]["rollCall"] == 1

@@ -139,3 +139,10 @@ def test_a_single_node_can_be_evaluated_again() -> None:
     del here.nodes["a"]
     assert membership.judge(one, here, ["a"])
     assert membership == select_members(one, here)
+
+
+@pytest.mark.parametrize("count, end", [(4, "10.0.3.0/24"), (5, "10.0.3.0/24, ...")])
+def test_a_refusal_names_only_the_first_subnets_of_the_nodes(count, end):
+    interfaces = (interface(f"eth{number}", f"10.0.{number}.1/24") for number in range(count))
+    membership = select_members(group(), seen(group(), (node("a"), carp_node("a", *interfaces))))
+    assert f"{end}; correct the address" in membership.refusal().message

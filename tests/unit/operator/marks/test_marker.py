@@ -92,3 +92,5 @@ async def test_refused_marks_get_one_event(monkeypatch):
         await until(lambda: len(attempts) > 6)
     (event,) = api.events
     assert (event["reason"], "status of pods on b: no label" in event["note"]) == ("WriteRefused", True)
+    assert event["type"] == "Warning"
+    assert event["regarding"] == {"apiVersion": "v1", "kind": "Node", "name": "b", "uid": "b"}

@@ -102,6 +102,18 @@ def test_an_edit_never_takes_the_address_from_the_other_service(edited, other, i
     assert users(world) == ({other} if leaves and not is_allowed else {edited, other})
 
 
+@pytest.mark.parametrize("edited, other", [("ingress", "git"), ("git", "ingress")])
+def test_the_service_that_adds_the_same_port_of_the_other_protocol_leaves(edited, other):
+    ports = {"ingress": {"port": 53, "protocol": "TCP"}, "git": {"port": 53, "protocol": "UDP"}}
+    world = ServiceWorld()
+    world.pool("lan", RANGE, shareAcrossNamespaces=True)
+    for name, port in ports.items():
+        put(world, name, ports=[port])
+    assert users(world) == {edited, other}
+    put(world, edited, ports=list(ports.values()))
+    assert (users(world), world.addresses(edited)) == ({other}, [])
+
+
 def local(port):
     return {"externalTrafficPolicy": "Local", "healthCheckNodePort": port, "selector": {"app": "server"}}
 
