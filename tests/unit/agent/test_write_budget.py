@@ -104,3 +104,12 @@ def test_a_node_whose_sidecar_has_stopped_never_waits_for_a_turn():
     assert agent.write(10.0)
     agent.reporter.receive_detour(PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]})
     assert agent.write(20.0)
+
+
+def test_nodes_that_see_the_same_silent_host_report_it_at_different_times():
+    agents = [Agent(f"node-{number}", nodes=100, size_bytes=93_000) for number in range(5)]
+    for agent in agents:
+        agent.write(1000.0)
+        agent.reporter.receive_detour(PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]})
+        assert agent.write(1001.0) is None
+    assert len({agent.reporter.due for agent in agents}) == len(agents)

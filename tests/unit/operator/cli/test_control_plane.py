@@ -13,6 +13,7 @@ from carp_operator.cli.moves import control_plane
 from carp_operator.cli.session import Session
 from carp_operator.cli.static_answers import StaticPods
 from lab.hosts.namespace import wait_until
+from unit.fake_daemon import group_status, status_document
 from unit.operator.cli import samples
 from unit.operator.fake_cluster import FakeClock, carp_node, group, members, run, silent_operator
 
@@ -163,6 +164,33 @@ def test_what_exec_cannot_see_is_said_and_fails_only_with_an_unready_pod(monkeyp
     assert "not seen on cp-1 and cp-2" in text
 
 
+def with_one_master(monkeypatch, **fields):
+    exec_gives(monkeypatch, json.dumps(status_document(group_status("control-plane", state="MASTER", **fields))))
+    return cluster("cp-1")
+
+
+def test_the_master_of_the_static_pods_is_described_with_its_interface(monkeypatch):
+    text = words(with_one_master(monkeypatch), "describe", "control-plane")[1]
+    assert "Master: cp-1 on vmx0" in text
+
+
+@pytest.mark.parametrize("virtual_mac", ["00:00:5e:00:01:01", None])
+def test_a_static_group_shows_which_mac_address_it_uses(monkeypatch, virtual_mac):
+    text = words(with_one_master(monkeypatch, virtual_mac=virtual_mac), "describe", "control-plane")[1]
+    assert ("00:00:5e:00:01:01" in text, "that of the interface" in text) == (bool(virtual_mac), not virtual_mac)
+
+
+def test_a_static_master_that_cannot_serve_is_named(monkeypatch):
+    code, text = words(with_one_master(monkeypatch, fitness="Failing"), "status", "--check")
+    assert (code, "the master cannot serve: a health check does not pass on cp-1" in text) == (1, True)
+
+
+def test_a_warning_of_a_static_pod_is_only_a_note(monkeypatch):
+    api = with_one_master(monkeypatch, warnings=["the clock has jumped"])
+    (document,) = json.loads(run(api, "status", "-o", "json")[1])["controlPlane"]["groups"]
+    assert [one["level"] for one in document["findings"] if "on cp-1: the clock has jumped" in str(one)] == ["Note"]
+
+
 def test_no_pod_is_asked_about_a_carpgroup_or_without_static_pods(monkeypatch):
     calls = exec_gives(monkeypatch, FORBIDDEN)
     api = cluster("cp-1", "cp-2")
@@ -211,6 +239,19 @@ def test_a_watch_does_not_wait_for_the_pods_and_asks_them_every_five_seconds(mon
     assert (poll(), is_asked.wait(30), poll()) == (first, True, first)
     may_answer.set()
     wait_until(lambda: poll() == "no answer within 5 s", 30, "the watch has the new answer")
+
+
+def test_a_json_watch_calls_no_static_group_healthy_while_it_cannot_read_the_cluster(monkeypatch):
+    exec_gives(monkeypatch, FORBIDDEN)
+    api, clock = cluster("cp-1", "cp-2"), FakeClock()
+
+    def interrupt():
+        raise KeyboardInterrupt
+
+    clock.after(10, interrupt)
+    clock.after(5, lambda: setattr(api, "down", "Connection refused"))
+    documents = map(json.loads, run(api, "status", "--watch", "-o", "json", clock=clock)[1].splitlines())
+    assert [one["controlPlane"]["groups"][0]["healthy"] for one in documents] == [True, False]
 
 
 def test_a_watch_does_not_repeat_a_forbidden_request(monkeypatch):

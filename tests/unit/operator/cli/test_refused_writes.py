@@ -102,6 +102,18 @@ def test_the_log_of_a_silent_agent_is_read_unless_its_node_is_dead(is_ready):
     assert (code, "a write of the status of CarpNode node-b failed 30s ago: no label" in text) == (1, is_ready)
 
 
+def test_the_log_of_a_silent_operator_is_read_and_not_that_of_another_pod():
+    def pod(component):
+        labels = {"app.kubernetes.io/part-of": "kubecarp", "app.kubernetes.io/component": component}
+        metadata = {"name": f"{component}-1", "namespace": "kubecarp-system", "labels": labels}
+        return {"kind": "Pod", "metadata": metadata, "spec": {"nodeName": "node-b"}, "status": {}}
+
+    api = healthy(pod("agent"), pod("operator"), *silent_operator())
+    logs = {("operator-1", "operator"): line("the lease cannot be taken: no label")}
+    api.text = lambda path, query: logs.get((path.split("/")[-2], query["container"]), "")
+    assert "failed 30s ago: no label" in check(api)[1]
+
+
 def test_a_person_reads_one_cause_once_and_a_script_gets_each_write():
     refused = {WriteTarget(Written.CARP_NODE, name): f'carpnodes "{name}" is forbidden: no label' for name in "abc"}
     api = with_annotation(write_annotation("operator-1", refused))

@@ -350,6 +350,11 @@ def test_watching_tells_every_change_once() -> None:
 kubelet runs, and that it reaches the API server""")
 
 
+def test_watching_says_when_no_node_has_the_address() -> None:
+    api = healthy(group("intranet", *members("")), *map(carp_node, ("node-a", "node-b", "node-c")))
+    assert "intranet: no node has 10.0.0.5" in run(api, "status", "--watch", clock=Interrupt(1))[1]
+
+
 def test_watching_in_json_is_a_document_for_each_change() -> None:
     api, clock = healthy(), Interrupt(10)
     renew_lease(api, clock)

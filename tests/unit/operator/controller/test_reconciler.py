@@ -336,6 +336,24 @@ async def test_a_full_carp_node_holds_up_only_its_new_groups(said):
     assert names_in(api, "a") == {"web", "mail"}
 
 
+async def test_an_invalid_entry_is_left_out_and_its_group_shows_the_error():
+    api = PickyApi()
+    cache, reconciler = small_world(api)
+    said = "is invalid: spec.groups[0].vhid: Invalid value"
+
+    def refuse_db(path, body):
+        if any(entry["name"] == "db" for entry in body["spec"]["groups"]):
+            raise ApiError(422, "Invalid", said)
+        return api.store(path, body)
+
+    api.store_spec = refuse_db
+    put_group(api, cache, "db", "10.77.0.100")
+    put_group(api, cache, "web", "10.77.0.101")
+    await rounds(reconciler)
+    assert names_in(api, "a") == {"web"}
+    assert said in str(cache.world.groups["db"].status.raw)
+
+
 OURS = "/apis/kubecarp.io/v1alpha1"
 
 
@@ -518,5 +536,7 @@ async def test_a_refused_key_does_not_hold_up_a_roll_call():
     api.refused.add("/api/v1/namespaces/kubecarp-system/secrets/kubecarp-key-first")
     put_group(api, cache, "first", "10.77.0.100")
     ring = cache.world.groups["first"], KeyRing(sign="key-1", keys={"key-1": b"k"}, owner="group-first")
-    await reconciler._apply(Plan(rings=(ring,), carp_nodes=(CarpNodeWrite(name="a", owner_uid="node-a", groups=(), roll_call=1),)))
+    await reconciler._apply(
+        Plan(rings=(ring,), carp_nodes=(CarpNodeWrite(name="a", owner_uid="node-a", groups=(), roll_call=1),))
+    )
     assert api.written[f"{OURS}/carpnodes/a"]["spec"]["rollCall"] == 1

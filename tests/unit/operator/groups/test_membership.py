@@ -146,3 +146,11 @@ def test_a_refusal_names_only_the_first_subnets_of_the_nodes(count, end):
     interfaces = (interface(f"eth{number}", f"10.0.{number}.1/24") for number in range(count))
     membership = select_members(group(), seen(group(), (node("a"), carp_node("a", *interfaces))))
     assert f"{end}; correct the address" in membership.refusal().message
+
+
+def test_a_node_outside_the_subnet_affects_the_group_only_if_its_subnets_change():
+    here = seen(group(), (node("a"), carp_node("a", interface("eth0", "192.0.2.1/24"))))
+    membership = select_members(group(), here)
+    assert not membership.judge(group(), here, ["a"])
+    here.carp_nodes["a"] = carp_node("a", interface("eth0", "198.51.100.1/24"))
+    assert membership.judge(group(), here, ["a"])

@@ -56,6 +56,7 @@ class Api:
         pod["status"] = body["status"]
 
     async def create(self, path, body):
+        assert path == paths.events(body["metadata"]["namespace"])
         self.events.append(body)
 
 
