@@ -113,3 +113,9 @@ def test_nodes_that_see_the_same_silent_host_report_it_at_different_times():
         agent.reporter.receive_detour(PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]})
         assert agent.write(1001.0) is None
     assert len({agent.reporter.due for agent in agents}) == len(agents)
+
+
+@pytest.mark.parametrize("nodes, groups", [(3, 45), (99, 1)])
+def test_the_announced_period_is_an_integer_as_the_schema_requires(nodes, groups):
+    status = Agent(nodes=nodes, groups=groups, size_bytes=93_000).first_status
+    assert isinstance(status["heartbeat"]["periodSeconds"], int)

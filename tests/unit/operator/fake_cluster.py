@@ -92,7 +92,7 @@ class FakeApi:
             return [body for place, body in self.objects.items() if place.startswith(path)], 1
         if path == paths.services():
             return copy.deepcopy([one for one in self.objects.values() if one["kind"] == "Service"]), 1
-        if labels.endswith("component=operator"):
+        if path.endswith("/pods") and labels.endswith("component=operator"):
             key = "app.kubernetes.io/component"
             return [one for one in self._parts_of_kubecarp(path) if one["metadata"]["labels"].get(key) == "operator"], 1
         if "part-of=kubecarp" in labels and "component in" not in labels:

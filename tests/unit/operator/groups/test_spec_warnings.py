@@ -59,6 +59,10 @@ def test_a_plain_host_gets_no_warning(host):
     assert not warnings(running(check("tcpSocket", host=host, port=80)))
 
 
+def test_a_priority_of_a_known_node_gets_no_warning():
+    assert not warnings(running({"priorities": [{"node": "a", "priority": 200}]}))
+
+
 def test_the_warning_follows_a_node_that_is_never_a_member():
     cluster = running(UNKNOWN_NODE | {"nodeSelector": {"matchExpressions": [{"key": "x", "operator": "DoesNotExist"}]}})
     cluster.settle()

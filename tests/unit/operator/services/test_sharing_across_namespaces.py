@@ -52,6 +52,14 @@ def test_a_reinstalled_service_gets_the_address_again(name, annotations):
     assert users(world) == {"ingress", "git"}
 
 
+def test_services_without_a_key_do_not_share_an_address_that_both_ask_for():
+    world = ServiceWorld()
+    world.pool("lan", RANGE, shareAcrossNamespaces=True)
+    for name in "ingress", "git":
+        put(world, name, REQUEST)
+    assert users(world) == {"ingress"}
+
+
 def test_the_refusal_names_the_field_which_then_helps():
     world = migrated()
     put(world, "mail")
