@@ -110,7 +110,7 @@ def test_the_log_of_a_silent_operator_is_read_and_not_that_of_another_pod():
 
     api = healthy(pod("agent"), pod("operator"), *silent_operator())
     logs = {("operator-1", "operator"): line("the lease cannot be taken: no label")}
-    api.text = lambda path, query: logs.get((path.split("/")[-2], query["container"]), "")
+    api.text = lambda path, query, _timeout_s: logs.get((path.split("/")[-2], query["container"]), "")
     assert "failed 30s ago: no label" in check(api)[1]
 
 

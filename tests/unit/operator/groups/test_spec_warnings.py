@@ -59,8 +59,9 @@ def test_a_plain_host_gets_no_warning(host):
     assert not warnings(running(check("tcpSocket", host=host, port=80)))
 
 
-def test_a_priority_of_a_known_node_gets_no_warning():
-    assert not warnings(running({"priorities": [{"node": "a", "priority": 200}]}))
+def test_the_event_names_only_the_nodes_that_are_unknown():
+    (note,) = warnings(running({"priorities": [{"node": name, "priority": 200} for name in "ad"]}))
+    assert "unknown nodes: d" in note
 
 
 def test_the_warning_follows_a_node_that_is_never_a_member():
