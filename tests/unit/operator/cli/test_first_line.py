@@ -345,4 +345,4 @@ def test_a_master_that_no_backup_hears_is_not_believed(seen, is_known):
 
 
 def test_a_service_for_which_there_is_no_pool_does_not_lead_the_line():
-    assert first_line(cluster(service("ingress"))).startswith("web has a master")
+    assert first_line(cluster(service("ingress") | {"status": {}})).startswith("web has a master")
