@@ -365,9 +365,9 @@ def test_the_command_fails_if_a_connection_was_reset(lab, clients):
     last_line = "web: 4 connections were reset, because the limit of 2s was over"
     assert (done.returncode, done.stdout.splitlines()[-1]) == (1, last_line)
     assert a.cli("demote", "web", "--drain").returncode == 0
-    for command in "handover", "demote":
-        repeated = a.cli(command, "web", "--drain")
-        assert (repeated.returncode, repeated.stdout.splitlines()[-1]) == (1, last_line)
+    repeated = a.cli("demote", "web", "--drain")
+    assert (repeated.returncode, repeated.stdout.splitlines()[-1]) == (1, last_line)
+    assert "only the master can hand over" in a.cli("handover", "web", "--drain").stderr
 
 
 @pytest.mark.slow

@@ -22,7 +22,9 @@ def move_and_drain(arguments: Namespace, move: Callable[[Namespace], int]) -> in
     """
     with Client(arguments.socket) as client:
         groups = groups_of(client, arguments.group)
-    names = list(_groups_to_wait_for(groups)) or list(_finished_groups(groups, arguments.command))
+    names = list(_groups_to_wait_for(groups))
+    if arguments.command == "demote":
+        names += _finished_groups(groups)
     # After Ctrl-C, the same command resumes the wait, although only a master can hand over.
     has_moved = bool(names) and all(group["state"] != "MASTER" for group in groups.values())
     if has_moved and arguments.command == "handover":
@@ -58,15 +60,16 @@ def _groups_to_wait_for(groups: Mapping[str, GroupStatus]) -> Iterator[str]:
             yield name
 
 
-def _finished_groups(groups: Mapping[str, GroupStatus], command: str) -> Iterator[str]:
-    """Yield the groups whose draining has ended before the command was repeated.
+def _finished_groups(groups: Mapping[str, GroupStatus]) -> Iterator[str]:
+    """Yield the groups whose draining has ended before ``demote`` was repeated.
 
     The first ``demote`` of a backup moves nothing, so the result of an earlier move is not its own.
+    A repeated ``handover`` cannot be told from one on the wrong host, which the daemon refuses.
     """
     for name, group in groups.items():
         is_demoted = any(reason["name"] == "manual" for reason in group["demotion"]["reasons"])
         is_idle = "draining" in group and group["draining"]["state"] == DrainingState.IDLE
-        if is_idle and (is_demoted or command == "handover"):
+        if is_idle and is_demoted:
             yield name
 
 

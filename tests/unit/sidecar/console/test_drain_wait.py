@@ -117,15 +117,13 @@ def test_the_resets_of_an_earlier_move_do_not_count(demote):
     assert (code, out.splitlines()[-1]) == (0, "no connection needs this host")
 
 
-@pytest.mark.parametrize("command", ["demote", "handover"])
 @pytest.mark.parametrize(
     "reset, result", [(0, "all connections have finished"), (1, "1 connection was reset, because of a filter")]
 )
-def test_a_command_that_is_repeated_after_the_end_gives_the_result(demote, command, reset, result):
+def test_a_demotion_that_is_repeated_after_the_end_gives_the_result(demote, reset, result):
     ended = web("Idle", reset=reset, reason="of a filter" * reset)
-    if command == "demote":
-        ended["demotion"] = {"total": 128, "excluded": False, "reasons": [{"name": "manual", "amount": 128}]}
-    code, out, _ = demote(ended, command=command)
+    ended["demotion"] = {"total": 128, "excluded": False, "reasons": [{"name": "manual", "amount": 128}]}
+    code, out, _ = demote(ended)
     assert (code, out.splitlines()[-1]) == (reset, f"web: {result}")
 
 
