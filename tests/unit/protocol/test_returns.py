@@ -5,10 +5,11 @@ from dataclasses import replace
 import pytest
 
 from carp_protocol.effects import State
+from carp_protocol.election.facts import SyncGroupFacts
 from carp_protocol.election.returns import TRANSITIONS, Event, If, ReturnState, Step, transition
 from carp_protocol.fitness import Fitness
-from carp_protocol.settings.config import Preemption
-from simulation.members import Member, cluster
+from carp_protocol.settings.config import Mode, Preemption
+from simulation.members import Member, cluster, parse, run_together
 from unit.protocol.histories import lose_carrier
 
 ROWS = [(event, row) for event, rows in TRANSITIONS.items() for row in rows]
@@ -110,3 +111,77 @@ def test_a_former_master_waits_longer_for_its_checks_only_in_the_blink_in_which_
         master.engine.set_unconfirmed_demotion(0, master.now)
         master.advance(10)
         assert master.state() is State.MASTER
+
+
+PREEMPTING = {"hook": ("/hook",), "preemption": Preemption(enabled=True)}
+
+
+@pytest.mark.parametrize("hook, is_provisional", [((), False), (("/hook",), True)], ids=["no hook", "hook"])
+def test_after_a_blink_only_a_master_that_may_return_stays_established(hook, is_provisional):
+    master = Member.make(hook=hook, preemption=Preemption(enabled=True), advertisement_interval_s=5).become_master()
+    master.advance(300)
+    lose_carrier(master, 0.1)
+    _, advert = master.advance(6)[-1]
+    assert (master.state(), bool(parse(advert)[1].provisional_s)) == (State.MASTER, is_provisional)
+
+
+def test_after_a_blink_a_master_with_a_hook_does_not_go_first_in_a_flapping_group():
+    master, _ = cluster(0, 100, **PREEMPTING)
+    master.engine.set_sync_group(SyncGroupFacts(flapping_until=master.now + 30))
+    lose_carrier(master, 0.1)
+    assert fitness_of_bow_outs(master) == [4]
+
+
+def test_a_master_with_a_hook_that_was_only_paused_sends_no_late_bow_out():
+    master = Member.make(hook=("/hook",)).become_master()
+    master.engine.set_demotion("web", 128, master.now, Fitness.FAILING)
+    master.now += 30
+    assert [packet for _, packet in master.advance(2) if packet[2] == 255] == []
+    assert master.state() is State.MASTER
+
+
+def replace_unplugged(members, seconds):
+    """Let the master lose its carrier for so long that the backup takes over."""
+    members[0].engine.link_changed(False, members[0].now)
+    run_together(members, seconds)
+    assert members[1].state() is State.MASTER
+
+
+def preempts_soon(members):
+    """Give the carrier back, and return whether the former master preempts without the wait of 4 s."""
+    former = members[0]
+    former.engine.link_changed(True, former.now)
+    run_together(members, 3.5)
+    is_soon = former.state() is State.MASTER
+    run_together(members, 2)
+    assert former.state() is State.MASTER
+    return is_soon
+
+
+@pytest.mark.parametrize("lost_s, is_soon", [(2, True), (5, False)])
+def test_a_member_with_a_hook_waits_for_its_carrier_only_after_more_than_a_blink(lost_s, is_soon):
+    members = cluster(0, 100, advertisement_interval_s=0.5, **PREEMPTING)
+    replace_unplugged(members, lost_s)
+    assert preempts_soon(members) is is_soon
+
+
+def test_a_change_of_the_rank_does_not_turn_a_long_loss_of_the_carrier_into_a_blink():
+    former, _ = members = cluster(0, 100, **PREEMPTING)
+    replace_unplugged(members, 5)
+    former.engine.set_demotion("web", 10, former.now)
+    former.engine.set_demotion("web", 0, former.now)
+    assert not preempts_soon(members)
+
+
+def test_a_compatible_member_with_a_hook_does_not_wait_for_its_carrier():
+    members = cluster(0, 100, mode=Mode.COMPATIBLE, advertisement_interval_s=1, **PREEMPTING)
+    replace_unplugged(members, 5)
+    assert preempts_soon(members)
+
+
+def test_a_strict_group_that_is_synced_with_a_compatible_one_does_not_wait_for_its_carrier():
+    members = cluster(0, 100, sync_group="all", **PREEMPTING)
+    for member in members:
+        member.engine.set_sync_group(SyncGroupFacts(counts_fitness=False))
+    replace_unplugged(members, 5)
+    assert preempts_soon(members)

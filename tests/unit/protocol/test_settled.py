@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from carp_protocol.effects import State
 from carp_protocol.election.engine import Engine
 from carp_protocol.election.facts import SyncGroupFacts
 from carp_protocol.election.settled import end_on_every_input
@@ -149,3 +150,26 @@ def test_only_a_master_that_was_not_paused_advertises_the_short_way(pause_s, is_
     due = master.engine.next_timer()
     next_due = master.engine.settle(master.now).advertise(due + pause_s)
     assert (next_due is not None, len(master.packets())) == (is_short, is_short)
+
+
+def test_a_successor_settles_only_after_its_first_contact_and_its_hold():
+    _, successor = cluster(0, 100)
+
+    def settles_after(seconds):
+        successor.advance(seconds)
+        successor.effects()
+        assert successor.state() is State.MASTER
+        return bool(successor.engine.settle(successor.now))
+
+    assert not settles_after(62)  # The hold has expired, but a contact would begin it again.
+    successor.engine.client_seen(successor.now)
+    assert not settles_after(1)
+    assert settles_after(4)
+
+
+def test_a_repetition_counts_as_a_signed_packet():
+    """The search for address conflicts excuses a host that may have been the master a moment ago."""
+    master, backup, _ = settled_trio()
+    backup.now += 0.1
+    assert takes_short_way(backup, advert_of(master, provisional_s=9))
+    assert backup.engine.signed_packet_at == backup.now
