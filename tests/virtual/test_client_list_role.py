@@ -125,6 +125,14 @@ def test_a_backup_names_two_masters_until_three_intervals_after_it_has_heard_bot
     assert 0.4 < world.until(lambda: not role(c).rivals) < 0.61
 
 
+def test_a_backup_tells_its_client_list_which_master_it_has_heard(world, monkeypatch):
+    """The role no longer shows that master if the backup preempts it before the review."""
+    reviews = []
+    monkeypatch.setattr(NoClients, "review", lambda _, name, heard="": reviews.append((kernel().name, name, heard)))
+    a, _ = world.start_group(2)
+    assert [review for review in reviews if review[2]] == [("b", "web", a.address)]
+
+
 def obstacles(role):
     return role.must_not_drain, role.must_not_begin_draining
 
@@ -221,3 +229,14 @@ def test_the_status_follows_a_draining_from_the_handover_to_the_last_connection(
     host_io.sockets.clear()
     world.run(1)
     assert (shown(a), a.group()["draining"]["reset"]) == (("Idle", 0, []), 0)
+
+
+@pytest.mark.parametrize("has_client_list", [True])
+def test_the_tables_of_the_draining_are_obsolete_only_until_a_group_has_drain_for(world, monkeypatch):
+    for name in ("DrainKernel", "Census", "Prober"):
+        monkeypatch.setattr(draining_service, name, lambda *_: KernelWithOneSocket())
+    (a,) = world.start_group(1)
+    rules = a.daemon._clients._rules
+    assert rules.obsolete == list(rules.draining_tables.values())
+    a.reload(group(drain_for="1m"))
+    assert rules.obsolete == []

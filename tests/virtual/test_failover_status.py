@@ -107,6 +107,14 @@ def test_an_address_on_one_host_only_is_a_fault(world, edited, verb):
     assert f"the backup {b.address} {verb} {SECOND};" in text(a)
 
 
+def test_a_reload_of_the_master_gives_an_old_backup_time_to_follow(world):
+    a, b = world.start_group(2, advertisement_interval="1s")
+    world.run(11)
+    a.reload(group(advskew=0, addresses=[VIP4, SECOND], advertisement_interval="1s"))
+    assert f"the backup {b.address} lacks {SECOND};" in text(a)
+    assert shown(a) == (b.address, False)
+
+
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)])
 def test_an_ordinary_reload_is_no_fault_and_says_what_has_changed(world, order):
     hosts = world.start_group(2)

@@ -26,6 +26,20 @@ def test_a_new_group_listens_for_routers_before_it_uses_the_virtual_mac(world):
     assert (macs(world), a.group()["warnings"], logged(a, "answers from")) == ([VIRTUAL_MAC] * 2, [], [])
 
 
+def test_a_new_group_asks_for_its_address_only_while_it_has_a_carrier(world, monkeypatch):
+    (a,) = world.add_hosts(1)
+    a.configure(group(mac_address="Auto")).start()
+    world.run(0.5)
+    asked = []
+    monkeypatch.setattr(a.daemon._runners["web"].sender.interface.prober, "ask_address", asked.append)
+    a.unplug()
+    world.run(0.5)
+    assert asked == []
+    a.heal()
+    world.run(0.5)
+    assert asked == [VIP4]
+
+
 @pytest.mark.parametrize("after_s", [1, 4])
 def test_a_router_with_the_vhid_takes_the_virtual_mac_for_good(world, after_s):
     a, _ = start_together(world)

@@ -209,6 +209,15 @@ def test_compatible_members_name_the_list_as_the_likely_cause(world):
     assert has_fault(c.status())
 
 
+def test_the_hint_about_another_owner_of_the_address_ends_after_a_minute(world):
+    (a,) = world.add_hosts(1)
+    world.start_in_order(a.configure(unicast(a, GONE, advertisement_interval="5s")))
+    a.daemon._runners["web"]._group.statistics.conflict("02:00:00:00:00:33", world.now - 59)
+    assert warns(a, "have each other in peers.addresses")
+    world.run(2)
+    assert not warns(a, "have each other in peers.addresses")
+
+
 def test_two_masters_do_not_pull_the_clients_back_and_forth(world):
     client = world.client()
     _, _, c = start_with_unlisted_member(world, mac_address="Interface")

@@ -77,6 +77,16 @@ def test_a_single_group_repeats_its_packets_on_time(world):
     assert second - first == pytest.approx(0.01, abs=0.001)
 
 
+def test_only_the_first_repetition_of_an_announcement_waits_for_a_rush(world):
+    a, b = start(world, [16])
+    a.cut_power()
+    world.until(lambda: announcements(world, b, EARLY)[1:])
+    b.loop.call(b.daemon._services.rush.join, "another group")
+    world.run(0.2)
+    first, *others = announcements(world, b, EARLY)
+    assert [round(1000 * (at - first)) for at in others] == [1, 3, 7, 15, 31, 63]
+
+
 def test_a_hook_does_not_wait(world):
     a, b = start(world, hook=["/hook"], detection="Probe")
     since = world.now
