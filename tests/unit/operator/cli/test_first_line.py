@@ -230,6 +230,11 @@ def test_each_state_of_a_group_has_its_answer(body, answer):
     assert first_line(cluster(body, *idle)) == answer
 
 
+def test_a_group_whose_master_is_outside_the_cluster_has_a_master():
+    api = cluster(without_master("True", "MasterOutside", "why"), reporting("node-a", report("web", **HEARS)))
+    assert first_line(api).startswith("web has a master")
+
+
 def test_the_groups_that_are_not_served_come_before_the_others():
     down = [group(name, *members("")) for name in "xyz"]
     assert first_line(cluster(*down[:2])) == "x and y are not served; web has a master"

@@ -9,6 +9,7 @@ from carp_common.logged_warnings import LoggedWarnings
 from carp_common.status.node import NODE_STATUS
 from carp_operator.api.group import format_time
 from carp_operator.api.node import read_carp_node
+from carp_operator.cli.answers import Evidence
 from carp_operator.cli.evaluation import evaluate
 from carp_operator.cli.node_pods import read_node_pods
 from carp_operator.cli.snapshot import Snapshot, read_group_snapshot, read_operator
@@ -145,3 +146,11 @@ def test_an_agent_that_is_not_ready_puts_its_good_report_in_doubt(cluster):
 def test_the_age_of_the_lease_does_not_depend_on_the_clock_of_the_operator():
     metadata = {"managedFields": [{"time": format_time(1000)}, {"time": format_time(5000)}]}
     assert read_operator({"metadata": metadata, "spec": {"renewTime": format_time(5000 - 3600)}}).renewed == 5000
+
+
+@pytest.mark.parametrize("agent_is_ready, doubt", [(True, ""), (False, "unconfirmed")])
+def test_an_unready_agent_puts_a_master_in_doubt_even_without_a_carp_node(cluster, agent_is_ready, doubt):
+    (group,) = map(read_group_snapshot, cluster.objects[Kind.GROUP].values())
+    body = pod(cluster, 600, agent_is_ready=agent_is_ready) | {"spec": {"nodeName": group.master}}
+    snapshot = Snapshot(groups=(group,), nodes=cluster.cache.world.nodes, node_pods=read_node_pods([body]))
+    assert Evidence(snapshot, cluster.now, operator_findings=()).doubt_master(group) == doubt
