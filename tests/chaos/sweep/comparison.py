@@ -56,4 +56,4 @@ def needless_prices(comparisons, release):
     kept = set()
     for cell in all_cells():
         kept.update(one for one in prices(cell, release) if cell not in played or played[cell].needs(one))
-    return [one for one in prices_of(release) if one not in kept]
+    return [one for one in prices_of(release) if one not in kept and not one.varies]

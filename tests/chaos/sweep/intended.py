@@ -15,6 +15,8 @@ class Price(NamedTuple):
     allowance: Costs
     needs: tuple[str, ...] = ()
     """The words of ``_properties`` that a cell must have."""
+    varies: bool = False
+    """Whether the cost is within the noise in some runs, which then do not need the price."""
 
 
 class Difference(NamedTuple):
@@ -35,7 +37,8 @@ INTENDED = (
         "With drain_for, a new master holds for a second. So the clients of a master that restarts and preempts "
         "wait and continue, instead of being reset.",
         ("0.9.0",),
-        [Price(("restart", "crash"), Costs(hang_s=1), ("drain_for", "preemption"))],
+        # Clients have waited for 0.85 s in some runs and for 1.7 s in others.
+        [Price(("restart", "crash"), Costs(hang_s=1), ("drain_for", "preemption"), varies=True)],
     ),
     Difference(
         "A master with a hook obeys its preemption delay as in 0.7.0, so a blink moves the address twice.",

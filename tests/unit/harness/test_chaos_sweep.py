@@ -102,6 +102,12 @@ def test_an_allowance_is_an_error_if_all_its_cells_were_played_and_none_needs_it
     assert needless_prices(comparisons, "0.6.0") == [price] * is_needless
 
 
+def test_a_run_need_not_use_an_allowance_whose_cost_varies():
+    comparisons = [Comparison(cell, "0.9.0", [GOOD], [GOOD]) for cell in CELLS if intended.prices(cell, "0.9.0")]
+    assert comparisons
+    assert not any(price.varies for price in needless_prices(comparisons, "0.9.0"))
+
+
 @pytest.mark.usefixtures("price")
 @pytest.mark.parametrize(
     "release, costs, result",
