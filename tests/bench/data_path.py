@@ -75,13 +75,13 @@ def measure(makers, rounds):
         time.sleep(_IDLE_S)
         for site, before_s in before.items():
             site.idle_share = (used_s(site.programs) - before_s) / _IDLE_S
-        titles = ["new connections"] if any(site.has_tls for site in sites.values()) else LOADS
+        titles = ["one new connection at a time"] if any(site.has_tls for site in sites.values()) else LOADS
         return {title: _compare(sites, LOADS[title], rounds) for title in titles}
 
 
 def _compare(sites, load, rounds):
     def start(site, seconds):
-        return site.start_wrk(VIP4 if load.is_ours else site.other_address, [*load.flags, f"-d{seconds}s"])
+        return site.start_client(VIP4 if load.is_ours else site.other_address, load.flags, seconds)
 
     runs = {name: {"alone": [], "together": []} for name in sites}
     for _ in range(rounds):

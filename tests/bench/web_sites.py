@@ -38,12 +38,12 @@ _READY_S = 120
 
 
 class Run(NamedTuple):
-    """One run of wrk."""
+    """One run of a client."""
 
     requests: int
     latency_s: float
     path_s: float
-    """The processor time of wrk, nginx and the kernel."""
+    """The processor time of the client, nginx and the kernel."""
     programs_s: float
     """The processor time of the programs that keep the address on all hosts, beyond their idling."""
 
@@ -55,8 +55,8 @@ def debian_program(program):
     return ["env", f"LD_LIBRARY_PATH={libraries}", str(root / program)]
 
 
-def _on_one_core(program):
-    return ["taskset", "-c", str(max(os.sched_getaffinity(0))), *debian_program(program)]
+def _on_one_core(command):
+    return ["taskset", "-c", str(max(os.sched_getaffinity(0))), *command]
 
 
 def _write_certificate(path):
@@ -88,7 +88,7 @@ class Site(contextlib.ExitStack):
         config = folder / "nginx.conf"
         tls = _TLS.format(_write_certificate(folder / "web.pem")) if self.has_tls else ""
         config.write_text(_NGINX.format(folder=folder, temporary=temporary, tls=tls, ssl="ssl" if tls else ""))
-        command = [*_on_one_core("usr/sbin/nginx"), "-e", "stderr", "-c", str(config)]
+        command = [*_on_one_core(debian_program("usr/sbin/nginx")), "-e", "stderr", "-c", str(config)]
         self._servers.append(namespace.start(command, folder / "log").pid)
 
     def elect(self, sources, count, **fields):
@@ -117,21 +117,31 @@ class Site(contextlib.ExitStack):
         if not self._is_settled():
             raise LabError("an address has moved; measure on a quiet machine")
 
-    def start_wrk(self, address, flags):
-        """Return a function that waits for the end of wrk, and returns its ``Run``."""
-        log = self.lab.directory / "wrk.log"
+    def start_client(self, address, flags, seconds):
+        """Return a function that waits for the end of the client, and returns its ``Run``. The flags are for wrk."""
+        log = self.lab.directory / "client.log"
         log.write_text("")
         servers_s = used_s(self._servers)
         programs_s = self._programs_s()
-        url = f"https://{address}:80/" if self.has_tls else f"http://{address}/"
-        command = [*_on_one_core("usr/bin/wrk"), "-t1", "--latency", *flags, url]
-        wrk = self.lab.client.namespace.start(command, log)
+        if self.has_tls:  # wrk polls during a handshake, and that would count as its cost.
+            command = f"openssl s_time -connect {address}:80 -new -www / -time {seconds}".split()
+        else:
+            command = [
+                *debian_program("usr/bin/wrk"),
+                "-t1",
+                "--latency",
+                *flags,
+                f"-d{seconds}s",
+                f"http://{address}/",
+            ]
+        parse = _handshakes_and_latency if self.has_tls else _requests_and_latency
+        client = self.lab.client.namespace.start(_on_one_core(command), log)
 
         def finish():
-            *_, usage = os.wait4(wrk.pid, 0)
+            *_, usage = os.wait4(client.pid, 0)
             time.sleep(AFTERMATH_S)
             path_s = usage.ru_utime + usage.ru_stime + used_s(self._servers) - servers_s
-            return Run(*_requests_and_latency(log.read_text()), path_s, self._programs_s() - programs_s)
+            return Run(*parse(log.read_text()), path_s, self._programs_s() - programs_s)
 
         return finish
 
@@ -145,6 +155,14 @@ def _requests_and_latency(output):
         raise LabError(f"requests have failed:\n{output}")
     latency, unit = re.search(r"50%\s+([\d.]+)(\w+)", output).groups()
     return int(requests[1]), float(latency) * _SECONDS[unit]
+
+
+def _handshakes_and_latency(output):
+    """The latency is rough, because OpenSSL counts whole seconds."""
+    found = re.search(r"([1-9]\d*) connections in (\d+) real seconds", output)
+    if not found:
+        raise LabError(f"handshakes have failed:\n{output}")
+    return int(found[1]), int(found[2]) / int(found[1])
 
 
 class Hosts(Site):
