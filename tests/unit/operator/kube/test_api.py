@@ -177,13 +177,12 @@ def test_the_clock_of_the_server_is_read_from_its_answer(answering):
     assert api.ahead_s == pytest.approx(-3600, abs=60)
 
 
-def test_the_timeout_of_a_log_request_blames_neither_node_nor_network(answering, monkeypatch):
-    monkeypatch.setattr("carp_operator.kube.api._TEXT_TIMEOUT_S", (5.0, 0.1))
+def test_the_timeout_of_a_log_request_blames_neither_node_nor_network(answering):
     api = answering(200, "OK", b"")
     with socket.create_server(("127.0.0.1", 0)) as silent:
         api.configuration.host = f"http://127.0.0.1:{silent.getsockname()[1]}"
         with pytest.raises(ApiError, match=r"^the API server did not deliver it within 0\.1 s$"):
-            api.text("/log", {})
+            api.text("/log", {}, 0.1)
 
 
 REFUSED_PAGE = [(200, {}, {"items": ["a"], "metadata": {"continue": "next"}}), (429, {"Retry-After": "32"}, {})]
