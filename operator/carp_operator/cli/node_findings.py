@@ -187,8 +187,8 @@ def _avoided_host_findings(
     # cluster without kube-proxy, only reports a host and does not avoid it.
     for name, (since, first, has_rules) in find_avoided(nodes, snapshot.carp_nodes).items():
         state = snapshot.carp_nodes[first].detour.host_states[name]
-        is_back = state == "Returning" or _is_ready_after_votes(snapshot, nodes[name])
-        is_returning = is_back and name not in silent
+        answers_again = state == "Returning" or _is_ready_after_votes(snapshot, nodes[name])
+        is_returning = answers_again and name not in silent
         if is_returning and not has_rules:
             continue  # The host is back, and the detour has no rules that would still avoid it.
         message = f"it stopped answering {first} {age(since, now)} ago"

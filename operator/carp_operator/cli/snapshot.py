@@ -349,11 +349,13 @@ class Snapshot:
                 voted_at.append(node.reported_at or math.inf)
             else:
                 cleared_at.append(node.reported_at or 0.0)
+        # A dead host writes no report, so the votes against it are newer than its last one.
         if any(at >= accused.reported_at for at in voted_at):
             return False
-        return len(voted_at) <= len(cleared_at) or any(
-            at > accused.reported_at for at in cleared_at
-        )
+        is_minority = len(voted_at) <= len(cleared_at)
+        # An older report without a vote proves nothing, because its node may still wait to vote.
+        is_cleared = any(at > accused.reported_at for at in cleared_at)
+        return is_minority or is_cleared
 
     def _reporting_nodes(self) -> set[str]:
         """Return the nodes whose reports about other hosts count."""

@@ -64,7 +64,7 @@ def _finished_groups(groups: Mapping[str, GroupStatus]) -> Iterator[str]:
     """Yield the groups whose draining has ended before ``demote`` was repeated.
 
     The first ``demote`` of a backup moves nothing, so the result of an earlier move is not its own.
-    A repeated ``handover`` cannot be told from one on the wrong host, which the daemon refuses.
+    A repeated ``handover`` looks like one on the wrong host, so the daemon refuses both.
     """
     for name, group in groups.items():
         is_demoted = any(reason["name"] == "manual" for reason in group["demotion"]["reasons"])

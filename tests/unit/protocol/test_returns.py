@@ -141,7 +141,7 @@ def test_a_master_with_a_hook_that_was_only_paused_sends_no_late_bow_out():
 
 
 def replace_unplugged(members, seconds):
-    """Let the master lose its carrier for so long that the backup takes over."""
+    """Let the master lose its carrier for ``seconds``, in which the backup has to take over."""
     members[0].engine.link_changed(False, members[0].now)
     run_together(members, seconds)
     assert members[1].state() is State.MASTER
