@@ -218,7 +218,7 @@ def _is_ready_after_votes(snapshot: Snapshot, node: Node) -> bool:
     return all(
         (voter.reported_at or math.inf) * 1000 < node.ready_since_ms
         for voter in snapshot.carp_nodes.values()
-        if voter.detour.host_states.get(node.name) in ("Silent", "Dead")
+        if voter.detour.host_states.get(node.name, "Returning") != "Returning"
     )
 
 

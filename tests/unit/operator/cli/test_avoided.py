@@ -123,6 +123,12 @@ def test_the_votes_from_before_a_reboot_do_not_fail_the_check_but_later_ones_do(
     assert run(api, "status", "--check")[0] == code
 
 
+def test_a_state_of_a_later_release_does_not_clear_an_avoided_node():
+    api = cluster(group("web", *members()), avoiding("node-a", node_b="Frozen"))
+    code, shown, _ = run(api, "status", "--check")
+    assert (code, "answers again" in shown) == (1, False)
+
+
 def test_the_next_member_replaces_a_successor_that_is_not_ready():
     assert described(cluster(node("node-b", ready=False)))["successor"] == "node-c"
 
