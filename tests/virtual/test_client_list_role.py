@@ -8,6 +8,7 @@ import pytest
 from carp_common.status.notes import Level, notes_of
 from carp_sidecar.clients.draining import service as draining_service
 from carp_sidecar.clients.draining.census import Connections
+from carp_sidecar.kernel.requests import encode_address_del
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK
 from virtual.system import NoClients, kernel
@@ -240,3 +241,25 @@ def test_the_tables_of_the_draining_are_obsolete_only_until_a_group_has_drain_fo
     assert rules.obsolete == list(rules.draining_tables.values())
     a.reload(group(drain_for="1m"))
     assert rules.obsolete == []
+
+
+def test_the_guardian_removes_the_routes_of_a_draining_only_while_there_are_any(world, monkeypatch):
+    recorders = []
+    start = NoClients.__init__
+
+    def record(clients, *arguments):
+        recorders.append(arguments[-1])
+        start(clients, *arguments)
+
+    monkeypatch.setattr(NoClients, "__init__", record)
+    (a,) = world.start_group(1)
+
+    def removals():
+        return [cleanup.drop for cleanup in a._guardian._cleanups.values()]
+
+    before = removals()
+    requests = tuple(encode_address_del(1, ip_address(address)) for address in (VIP4, VIP6))
+    a.loop.call(recorders[0], requests)
+    assert removals() == [*before, b"".join(requests)]
+    a.loop.call(recorders[0], ())
+    assert removals() == before
