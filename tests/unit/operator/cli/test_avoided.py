@@ -123,6 +123,15 @@ def test_the_votes_from_before_a_reboot_do_not_fail_the_check_but_later_ones_do(
     assert run(api, "status", "--check")[0] == code
 
 
+def test_a_dead_node_whose_clock_was_ahead_still_fails_the_check():
+    api = accusing(11, 8, 20)
+    ahead = node("node-b")
+    ahead["status"]["conditions"][0]["lastTransitionTime"] = ago(-3600)
+    api.put(ahead)
+    code, shown, _ = run(api, "status", "--check")
+    assert (code, "answers again" in shown) == (1, False)
+
+
 def test_a_state_of_a_later_release_does_not_clear_an_avoided_node():
     api = cluster(group("web", *members()), avoiding("node-a", node_b="Frozen"))
     code, shown, _ = run(api, "status", "--check")
