@@ -197,6 +197,8 @@ def test_the_notes_advise_marks_only_with_cilium_and_a_pool_only_at_first(cluste
         upgraded = notes()
         assert upgraded.index("externalTrafficPolicy: Local") < upgraded.index("--set detour.markPods=true")
         assert "192.0.2." not in upgraded
+        with_tag = notes("--set", "image.tag=older", "--dry-run=server").partition("NOTES:")[2]
+        assert ":older starts on the nodes" in with_tag
         with_marks = notes("--set", "detour.markPods=true", "--dry-run=server").partition("NOTES:")[2]
         assert "markPods" not in with_marks
         assert "detection: DeadTime" in with_marks
