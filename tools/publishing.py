@@ -205,6 +205,8 @@ def _release_errors(tag: str, account: str) -> Iterator[str]:
     changelog = (ROOT / "CHANGELOG.md").read_text()
     if __version__ not in re.findall(r"^## (\S+)", changelog, re.MULTILINE):
         yield f"CHANGELOG.md has no section for {__version__}."
+    if f"## {__version__} (unreleased)" in changelog:
+        yield f"CHANGELOG.md calls {__version__} unreleased. Give its section a date."
     for path in CHART_FILES:
         if (ROOT / path).read_text() != chart_file(path):
             yield f"{path} has another version or image. Run `make pages`."

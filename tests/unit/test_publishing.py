@@ -99,7 +99,11 @@ def test_the_workflow_names_a_wrong_tag_and_a_wrong_account(fork):
 
 @pytest.mark.parametrize(
     "path, text",
-    [("CHANGELOG.md", f"## {__version__}rc1\n"), ("charts/kubecarp/values.yaml", "image:\n  repository: kubecarp\n")],
+    [
+        ("CHANGELOG.md", f"## {__version__}rc1\n"),
+        ("CHANGELOG.md", f"## {__version__} (unreleased)\n"),
+        ("charts/kubecarp/values.yaml", "image:\n  repository: kubecarp\n"),
+    ],
 )
 def test_the_workflow_names_a_file_that_was_not_prepared(fork, path, text):
     prepared = (fork / path).read_text()
