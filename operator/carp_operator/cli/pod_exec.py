@@ -1,9 +1,12 @@
 """Runs ``carp-sidecar`` inside a pod, with ``kubectl exec``."""
 
+import re
 import subprocess
 from collections.abc import Sequence
 
 from .session import Session
+
+_NOISE = re.compile(r"command terminated|[EIW]\d{4} \d\d:\d\d:")
 
 
 def run_sidecar(
@@ -24,7 +27,7 @@ def run_sidecar(
 
 
 def error_output(process: subprocess.CompletedProcess[str]) -> str:
-    """Return stderr as one line, without kubectl's note about the exit code."""
+    """Return stderr as one line, without kubectl's log and its note about the exit code."""
     lines = process.stderr.splitlines()
-    relevant = [line for line in lines if not line.startswith("command terminated")]
+    relevant = [line for line in lines if not _NOISE.match(line)]
     return " ".join(" ".join(relevant).split())

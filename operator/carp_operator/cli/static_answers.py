@@ -69,6 +69,12 @@ def _ask_all(session: Session, pods: Mapping[str, str]) -> dict[str, StaticAnswe
 
 
 def _ask(session: Session, pod: str) -> StaticAnswer:
+    answer = _ask_once(session, pod)
+    # kubectl connects to the address of the group, so a move of that address resets it.
+    return _ask_once(session, pod) if "connection reset" in answer.error else answer
+
+
+def _ask_once(session: Session, pod: str) -> StaticAnswer:
     target = ["--namespace=kube-system", pod]
     try:
         process = run_sidecar(session, target, ["status", "--output=json"], _TIMEOUT_S)

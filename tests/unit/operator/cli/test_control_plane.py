@@ -164,6 +164,28 @@ def test_what_exec_cannot_see_is_said_and_fails_only_with_an_unready_pod(monkeyp
     assert "not seen on cp-1 and cp-2" in text
 
 
+RESET = """E0103 11:34:30.626981   10472 v2.go:167] "Unhandled Error" err="read: connection reset by peer"
+error: error reading from error stream: read: connection reset by peer
+"""
+
+
+@pytest.mark.parametrize(
+    "errors, calls, said",
+    [
+        ([RESET], 2, "Master: cp-1"),
+        ([RESET] * 3, 2, "failed: error: error reading from error stream"),
+        (["error: pod not found"], 1, "failed: error: pod not found"),
+    ],
+)
+def test_a_pod_is_asked_once_more_if_a_move_of_the_address_has_reset_the_connection(monkeypatch, errors, calls, said):
+    status = json.dumps(status_document(group_status("control-plane", state="MASTER")))
+    results = [*((1, "", error) for error in errors), (0, status, "")]
+    pending = iter(results)
+    monkeypatch.setattr(subprocess, "run", lambda argv, **_: subprocess.CompletedProcess(argv, *next(pending)))
+    assert said in words(cluster("cp-1"), "describe", "control-plane")[1]
+    assert len(results) - len(list(pending)) == calls
+
+
 def with_one_master(monkeypatch, **fields):
     exec_gives(monkeypatch, json.dumps(status_document(group_status("control-plane", state="MASTER", **fields))))
     return cluster("cp-1")
