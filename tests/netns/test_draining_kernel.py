@@ -248,6 +248,28 @@ def test_a_refused_route_is_reported_once_and_added_when_the_kernel_accepts_it(l
     assert caplog.text.count("connections cannot drain") == 1
 
 
+def test_a_refusal_has_the_error_number_of_the_kernel(lab):
+    without_lifetime = routes.encode_loopback_add(ip_address("10.77.1.9"), 0)
+    with pytest.raises(OSError, match="Errno 22"):
+        lab["a"].namespace.call(kernel_module._send_each, [[without_lifetime]])
+
+
+def test_a_kernel_without_dup_gets_the_rules_with_tee(lab, monkeypatch):
+    build = rules.build
+
+    def build_without_dup(table, desired, copier):
+        if copier is ip_rules.Copier.DUP:
+            raise FileNotFoundError
+        return build(table, desired, copier)
+
+    async def work(kernel):
+        await reach(kernel, served(master=None))  # These rules copy nothing, so any kernel accepts them.
+        assert (kernel.problem, "@served" in ruleset(lab["a"])) == ("", True)
+
+    monkeypatch.setattr(rules, "build", build_without_dup)
+    with_kernel(lab["a"], work)
+
+
 def test_a_probe_comes_from_the_virtual_ip_and_names_its_sender():
     vip, client, own = map(packed, ("10.77.1.1", "10.77.0.100", "10.77.0.2"))
     assert rules.probe(vip, client, own)[:5] == (vip, 9112, client, 9, WORDS[4]["tag"])
