@@ -6,17 +6,21 @@ cannot make a test notice one. So an edit of the tests' helpers keeps the cache.
 
 import hashlib
 import json
+import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import asdict, dataclass
 from itertools import compress, zip_longest
 from pathlib import Path
+from typing import Any
+from unittest.mock import patch
 
 import coverage
 import pytest
 
 SOURCE_FOLDERS = ("operator", "sidecar")
+_SETTRACE = sys.settrace
 
 
 @dataclass(frozen=True)
@@ -67,7 +71,7 @@ def record(
     tracer = coverage.Coverage(None, config_file=False, include=patterns)
     tracer.set_option("run:disable_warnings", ["no-data-collected"])
     durations = {}
-    with tracer.collect():
+    with tracer.collect(), patch("sys.settrace", _set_trace):
         for item, following in zip_longest(items, items[1:]):
             tracer.switch_context(item.nodeid)
             started = time.process_time()
@@ -85,3 +89,9 @@ def record(
         for file in data.measured_files()
     }
     path.write_text(json.dumps(asdict(Profile(durations, reached))))
+
+
+def _set_trace(function: Any) -> None:
+    """Ignore the trace function of ``in_slices``, which would hide its lines from coverage."""
+    if not getattr(function, "__module__", "").startswith("carp_"):
+        _SETTRACE(function)
