@@ -130,13 +130,8 @@ class Cluster:
         try:
             groups = sorted(self.groups().values(), key=lambda group: group.name)
         except NotInstalled:
-            with contextlib.suppress(OperatorError):
-                # If the operator is there, a user has deleted the definitions, which is an error.
-                operators = self._list_if_allowed(paths.deployments(), labels=_OPERATOR_SELECTOR)
-                if self.static_pods() and not operators:
-                    nodes = self.nodes()
-                    found = self._control_plane((), nodes or {})
-                    return Snapshot(groups=(), nodes=nodes, control_plane=found, has_chart=False)
+            if without_chart := self._snapshot_without_chart():
+                return without_chart
             raise
         carp_nodes = self.carp_nodes()
         avoids_hosts = any(node.detour.avoided for node in carp_nodes.values())
@@ -165,6 +160,21 @@ class Cluster:
             has_ingress=self._has_ingress(),
         )
         return replace(snapshot, logged_refusals=tuple(self._logged_refusals(snapshot, now)))
+
+    def _snapshot_without_chart(self) -> Snapshot | None:
+        """Return the snapshot of a cluster that has only static pods, and None for any other."""
+        try:
+            # If the operator is there, a user has deleted the definitions, which is an error.
+            operators = self._list_if_allowed(paths.deployments(), labels=_OPERATOR_SELECTOR)
+            if operators or not self.static_pods():
+                return None
+            nodes = self.nodes()
+            found = self._control_plane((), nodes or {})
+        except OperatorError as error:
+            if _http_status(error) != _NOT_FOUND:
+                raise
+            return None
+        return Snapshot(groups=(), nodes=nodes, control_plane=found, has_chart=False)
 
     def _logged_refusals(self, snapshot: Snapshot, now: float) -> Iterator[LoggedRefusal]:
         """Read the log of one silent agent, and that of a silent operator.

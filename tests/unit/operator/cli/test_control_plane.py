@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from carp_operator.cli import static_answers
+from carp_operator.api.errors import OperatorError
 from carp_operator.cli.cluster import Cluster
 from carp_operator.cli.moves import control_plane
 from carp_operator.cli.session import Session
@@ -234,6 +235,16 @@ def test_missing_definitions_are_an_error_without_static_pods_or_beside_an_opera
     for command in "status", "doctor":
         code, text = words(api, command)
         assert (code, "install its chart" in text) == (1, True)
+
+
+def test_a_broken_connection_is_not_taken_for_a_missing_chart(monkeypatch):
+    def reset(_):
+        raise OperatorError("the API server cannot be reached")
+
+    api = cluster("cp-1")
+    api.installed = False
+    monkeypatch.setattr(Cluster, "static_pods", reset)
+    assert words(api, "status") == (1, "kubectl carp: the API server cannot be reached")
 
 
 def watching():
