@@ -114,8 +114,11 @@ def check_wrong_key_and_interface(cluster):
     wait_until(lambda: len(cluster.holders(API_ADDRESS)) == 2, READY_S, "two nodes have the address", 1)
     time.sleep(40)  # Each restarted container is unready at first.
     assert retry(unready) == {node.name for node in edits}
+    # Two masters reset each other's connections at random, so kubectl uses a node's own address.
+    own_address = cluster.nodes[master].address
+    cluster.plane.paste(f"sed 's|//{API_ADDRESS}:|//{own_address}:|' $KUBECONFIG >direct.conf")
     for command in check.strip(), "kubectl carp doctor":
-        shown = " ".join(cluster.plane.paste(f"{command} 2>&1 || echo failed").split())
+        shown = " ".join(cluster.plane.paste(f"KUBECONFIG=direct.conf {command} 2>&1 || echo failed").split())
         print(f"\n{shown}")
         assert re.search(r"are masters at the same time.*eno1.* failed$", shown)
     for node in edits:
