@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from carp_operator.cli import static_answers
 from carp_operator.api.errors import OperatorError
+from carp_operator.cli import static_answers
 from carp_operator.cli.cluster import Cluster
 from carp_operator.cli.moves import control_plane
 from carp_operator.cli.session import Session
