@@ -71,7 +71,8 @@ def record(
     tracer = coverage.Coverage(None, config_file=False, include=patterns)
     tracer.set_option("run:disable_warnings", ["no-data-collected"])
     durations = {}
-    with tracer.collect(), patch("sys.settrace", _set_trace):
+    tests_slices = items[0].path.name == "test_timers.py"
+    with tracer.collect(), patch("sys.settrace", _SETTRACE if tests_slices else _set_trace):
         for item, following in zip_longest(items, items[1:]):
             tracer.switch_context(item.nodeid)
             started = time.process_time()
