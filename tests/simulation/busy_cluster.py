@@ -6,6 +6,7 @@ are those of 50 nodes with the tutorial's pool, although the cluster has fewer g
 
 import contextlib
 import math
+import random
 from collections import Counter, deque
 from dataclasses import dataclass
 from functools import partial
@@ -18,6 +19,7 @@ from carp_agent import agent
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.kube.kubeapi import REQUEST_TIMEOUT_S
+from carp_common import backoff
 from carp_common.inbox import Inbox
 from carp_common.logs import Log
 from carp_operator.controller.cache import Kind
@@ -99,7 +101,8 @@ class Pod(Inbox):
 class BusyCluster(ServiceWorld):
     """``old`` are the numbers of the nodes with an old agent. The pool exists only after ``create_pool``."""
 
-    def __init__(self, monkeypatch, nodes, *, old=(), marks_pods=False):
+    def __init__(self, monkeypatch, nodes, *, old=(), marks_pods=False, seed=0):
+        monkeypatch.setattr(backoff, "os", SimpleNamespace(urandom=random.Random(seed).randbytes))
         self._queue = None
         super().__init__(nodes=())
         self.size = Size(nodes, SERVICES, SERVICES, SERVICES // 2, 0)

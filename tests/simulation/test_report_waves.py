@@ -191,3 +191,17 @@ def test_the_heartbeats_that_an_outage_has_delayed_arrive_in_turn(make):
     cluster.run(ROUND_S + 5)
     assert len(cluster.reports) == NODES
     assert_calm(cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_no_jitter_of_the_retries_lets_the_heartbeats_after_an_outage_time_out(make, seed):
+    """Retries come on top of the turns, so by chance more than ``FEW`` reports can be under way."""
+    cluster = make(seed=seed)
+    cluster.is_up = False
+    cluster.run(120)
+    cluster.is_up = True
+    for pod in cluster.pods:
+        pod.node.agent.reached()
+    cluster.run(ROUND_S + 5)
+    assert (len(cluster.reports), cluster.timeouts) == (NODES, 0)
