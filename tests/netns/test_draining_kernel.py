@@ -136,7 +136,8 @@ def ruleset(host):
 def routing(host):
     """Return the policy rules, routes and addresses of a draining."""
     commands = "ip -4 rule; ip -6 rule; ip route show table all; ip -o addr show lo"
-    lines = host.namespace.run("sh", "-c", commands).splitlines()
+    # Only a newer ``ip`` prints the protocol of an address.
+    lines = re.sub(r"(?<=noprefixroute) proto \S+", "", host.namespace.run("sh", "-c", commands)).splitlines()
     ours = (line for line in lines if re.search(r"10\.77\.1\.|fd77::1:|proto 112", line))
     return sorted(" ".join(line.partition("\\")[0].split()) for line in ours)
 
