@@ -71,6 +71,7 @@ def record(
     tracer = coverage.Coverage(None, config_file=False, include=patterns)
     tracer.set_option("run:disable_warnings", ["no-data-collected"])
     durations = {}
+    # The tests of ``in_slices`` fail without its trace function, and would be left out.
     tests_slices = items[0].path.name == "test_timers.py"
     with tracer.collect(), patch("sys.settrace", _SETTRACE if tests_slices else _set_trace):
         for item, following in zip_longest(items, items[1:]):

@@ -126,7 +126,11 @@ class Cluster:
     # ---- reads -----------------------------------------------------------------------------------
 
     def snapshot(self) -> Snapshot:
-        """Read everything that ``kubectl carp status`` shows."""
+        """Read everything that ``kubectl carp status`` shows.
+
+        Pods, Events and logs only explain a fault, and are expensive to read in a large cluster.
+        So we read them only if the other objects show one.
+        """
         try:
             groups = sorted(self.groups().values(), key=lambda group: group.name)
         except NotInstalled:
@@ -172,7 +176,7 @@ class Cluster:
             found = self._control_plane((), nodes or {})
         except OperatorError as error:
             if _http_status(error) != _NOT_FOUND:
-                raise
+                raise  # A failed request does not show that the chart is missing.
             return None
         return Snapshot(groups=(), nodes=nodes, control_plane=found, has_chart=False)
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from .session import Session
 
 _NOISE = re.compile(r"command terminated|[EIW]\d{4} \d\d:\d\d:")
+"""The start of kubectl's note about the exit code, or of a line of its log (``E0103 11:34:``)."""
 
 
 def run_sidecar(
