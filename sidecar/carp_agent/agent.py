@@ -261,6 +261,7 @@ class Agent:
             self._conntrack_table.review()
             self._review_outdated(now)
             self._review_readiness(now)
+            self._reporter.pacer.follow_api(now, is_answered=not self._api_probe.error)
             self._start_due_work(now)
         for component in (
             self._node_watcher,

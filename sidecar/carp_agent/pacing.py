@@ -42,8 +42,13 @@ for a whole round.
 _HEARTBEAT_BACKOFF = 1.5
 """Each failure delays a heartbeat by this factor, but not beyond the node's turn.
 
-The heartbeats that an outage has held up then arrive within half of its length. If they all waited
-for their turns, ``kubectl carp status`` would blame healthy nodes for minutes after a short outage.
+If it waited for its turn, ``kubectl carp status`` would blame a healthy node for minutes after one
+failed write.
+"""
+_CATCH_UP_ROUNDS = 1.5
+"""The heartbeats that an outage has held up are spread over this many rounds, or half a period.
+
+That leaves room in the budget for those that fall due meanwhile.
 """
 _TOLERATED_TIMEOUTS = 1
 """One timeout may be a hiccup, and the operator waits for own news for less than a round."""
@@ -78,6 +83,9 @@ class Pacer:
         self._failed_at = -math.inf
         self._timeouts = 0
         """How many writes in a row have timed out."""
+        self._is_answered = True
+        self._returned_at = -math.inf
+        """When the API server began to answer again after a failed write."""
 
     def report_at(
         self,
@@ -88,6 +96,7 @@ class Pacer:
         node: str,
         round_s: float,
         heartbeat_at: float,
+        period_s: float,
     ) -> float:
         """Return the earliest time at which to replace the status ``written`` with ``latest``."""
         was_waiting = self._is_waiting
@@ -102,6 +111,9 @@ class Pacer:
             self._turn_at = self._next_turn(now + min(_HEAD_START_S, round_s / 10), node, round_s)
         if self._timeouts:
             return self._turn_at
+        if heartbeat_at <= self._failed_at <= self._returned_at:
+            overdue_s = self._returned_at - heartbeat_at
+            return self._returned_at + _catch_up_s(overdue_s, period_s, round_s)
         delay_s = max(0.0, self._failed_at - heartbeat_at)
         return min(self._turn_at, heartbeat_at + _HEARTBEAT_BACKOFF * delay_s)
 
@@ -131,6 +143,14 @@ class Pacer:
             return News.OWN
         return News.COMMON
 
+    def follow_api(self, now: float, *, is_answered: bool) -> None:
+        """Record whether the API server answers the probes of this node."""
+        has_returned = is_answered and not self._is_answered
+        self._is_answered = is_answered
+        # Only after a failed write, or flapping probes would postpone a report again and again.
+        if has_returned and self._failed_at > self._returned_at:
+            self._returned_at = now
+
     def succeeded(self, now: float) -> None:
         """Record that the API server has accepted a report."""
         self._is_waiting = False
@@ -149,6 +169,17 @@ def round_of_turns_s(nodes: int, size_bytes: int) -> float:
     if nodes <= SMALL_CLUSTER_NODES:
         return 0.0
     return nodes * min(size_bytes / _BUDGET_BYTES_PER_S, LONGEST_TURN_S)
+
+
+def _catch_up_s(overdue_s: float, period_s: float, round_s: float) -> float:
+    """Return how long an overdue heartbeat waits after the return of the API server.
+
+    The heartbeats of a cluster fall due evenly over a period. If each waits in proportion to its
+    delay, they arrive evenly too, and all of them soon after a short outage. With the backoff
+    alone, most would arrive in the first seconds.
+    """
+    place = overdue_s % period_s / period_s
+    return place * min(_CATCH_UP_ROUNDS * round_s, period_s / 2)
 
 
 def _about_masters(status: Status) -> tuple[object, ...]:

@@ -60,6 +60,8 @@ class Pod(Inbox):
         self._is_old = is_old
         self._seen = None
         self._patch = None
+        self.probe = Absent(error="", cut_off_since=math.inf)
+        self._probe_at = cluster.now + cluster.random.random()
 
     def take(self, timeout_s):
         if messages := super().take(0):
@@ -71,6 +73,7 @@ class Pod(Inbox):
         raise TimeIsUp
 
     def step(self):
+        self._probe()
         body = self._cluster.objects[Kind.CARP_NODE][self.name]
         if body is not self._seen and self._cluster.is_up:
             self._seen = body
@@ -80,6 +83,18 @@ class Pod(Inbox):
         if self._messages or self._cluster.now >= self.wakes_at:
             with contextlib.suppress(TimeIsUp):
                 self.node.agent.run()
+
+    def _probe(self):
+        """Notice a change of the API server within a second, like the real probe while it fails."""
+        if self._cluster.now < self._probe_at:
+            return
+        self._probe_at = self._cluster.now + 1 + self._cluster.random.uniform(-STEP_S, STEP_S)
+        error = "" if self._cluster.is_up else "connection refused"
+        if error != self.probe.error:
+            self.probe.error = error
+            self.wakes_at = 0.0
+            if not error:
+                self.node.agent.reached()
 
     def request(self, _method, _path, patch, **_):
         self._patch = patch
@@ -102,7 +117,8 @@ class BusyCluster(ServiceWorld):
     """``old`` are the numbers of the nodes with an old agent. The pool exists only after ``create_pool``."""
 
     def __init__(self, monkeypatch, nodes, *, old=(), marks_pods=False, seed=0):
-        monkeypatch.setattr(backoff, "os", SimpleNamespace(urandom=random.Random(seed).randbytes))
+        self.random = random.Random(seed)
+        monkeypatch.setattr(backoff, "os", SimpleNamespace(urandom=self.random.randbytes))
         self._queue = None
         super().__init__(nodes=())
         self.size = Size(nodes, SERVICES, SERVICES, SERVICES // 2, 0)
@@ -121,7 +137,6 @@ class BusyCluster(ServiceWorld):
         monkeypatch.setattr(agent, "time", SimpleNamespace(monotonic=lambda: self.now, time=lambda: self.now))
         monkeypatch.setattr(agent, "start_thread", lambda *_: None)
         monkeypatch.setattr(agent, "sidecar", Absent())
-        monkeypatch.setattr(agent, "ApiProbe", lambda *_: Absent(error="", cut_off_since=math.inf))
         monkeypatch.setattr(agent.Worker, "start", lambda _: None)
         monkeypatch.setattr(agent.Worker, "do", lambda worker, *job: worker._inbox.do(worker, *job))
         monkeypatch.setattr("carp_agent.gateways.default_gateways", list)
@@ -133,6 +148,7 @@ class BusyCluster(ServiceWorld):
         with monkeypatch.context() as patch:
             for part in ("Inbox", "Watcher", "Connection"):
                 patch.setattr(agent, part, lambda *_: pod)
+            patch.setattr(agent, "ApiProbe", lambda *_: pod.probe)
             patch.setattr(agent, "Options", partial(agent.Options, detour_always_probe=marks_pods))
             pod.node = Node(number, None, self.orders, Log("error"))
         if is_old:

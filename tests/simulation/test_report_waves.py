@@ -10,6 +10,8 @@ from simulation.busy_cluster import CORES, BusyCluster
 NODES = 30
 ROUND_S = 37
 """The time in which each of these nodes has a turn."""
+PERIOD_S = 92
+"""The time between two heartbeats of a node."""
 FEW = 10
 """So many reports at once take the API server 7 s. From 15 on, all would time out."""
 
@@ -181,27 +183,13 @@ def test_a_rotation_of_all_keys_causes_no_timeout(make):
     assert_calm(cluster)
 
 
-def test_the_heartbeats_that_an_outage_has_delayed_arrive_in_turn(make):
-    cluster = make()
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("outage_s", [75, 50, 60, 90, 120])
+def test_the_heartbeats_that_an_outage_has_delayed_arrive_evenly(make, outage_s):
+    cluster = make(seed=outage_s)
     cluster.is_up = False
-    cluster.run(120)
+    cluster.run(outage_s)
     cluster.is_up = True
-    for pod in cluster.pods:
-        pod.node.agent.reached()
-    cluster.run(ROUND_S + 5)
+    cluster.run(PERIOD_S / 2 + 2)
     assert len(cluster.reports) == NODES
     assert_calm(cluster)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(1, 6))
-def test_no_jitter_of_the_retries_lets_the_heartbeats_after_an_outage_time_out(make, seed):
-    """Retries come on top of the turns, so by chance more than ``FEW`` reports can be under way."""
-    cluster = make(seed=seed)
-    cluster.is_up = False
-    cluster.run(120)
-    cluster.is_up = True
-    for pod in cluster.pods:
-        pod.node.agent.reached()
-    cluster.run(ROUND_S + 5)
-    assert (len(cluster.reports), cluster.timeouts) == (NODES, 0)

@@ -28,8 +28,8 @@ def spread(*slots, address="192.0.2.1", **fields):
     return with_detour(spread=[{"addresses": [address], "nodes": nodes, **fields}])
 
 
-def report_at(pacer, latest, written=CALM, now=1000.0, heartbeat_at=5000.0):
-    return pacer.report_at(latest, written, now, node="a", round_s=ROUND_S, heartbeat_at=heartbeat_at)
+def report_at(pacer, latest, written=CALM, now=1000.0, heartbeat_at=5000.0, *, node="a", round_s=ROUND_S):
+    return pacer.report_at(latest, written, now, node=node, round_s=round_s, heartbeat_at=heartbeat_at, period_s=280)
 
 
 @pytest.mark.parametrize(
@@ -110,6 +110,40 @@ def test_a_heartbeat_waits_for_its_turn_after_a_long_outage_or_a_timeout(heartbe
     assert report_at(pacer, CALM, heartbeat_at=heartbeat_at) == report_at(Pacer(), avoiding("Silent"))
 
 
+def back_at_1000():
+    pacer = Pacer()
+    pacer.follow_api(500, is_answered=False)
+    pacer.failed(999, has_timed_out=False)
+    pacer.follow_api(1000, is_answered=True)
+    return pacer
+
+
+@pytest.mark.parametrize(
+    "overdue_s, round_s, wait_s", [(2, 100, 1), (70, 100, 35), (270, 100, 135), (350, 100, 35), (70, 8, 3)]
+)
+def test_after_an_outage_a_heartbeat_waits_in_proportion_to_its_delay(overdue_s, round_s, wait_s):
+    due_at = report_at(back_at_1000(), CALM, heartbeat_at=1000 - overdue_s, round_s=round_s)
+    assert due_at == pytest.approx(1000 + wait_s)
+
+
+def test_flapping_probes_do_not_postpone_a_heartbeat_again():
+    pacer = back_at_1000()
+    pacer.follow_api(1010, is_answered=False)
+    pacer.follow_api(1020, is_answered=True)
+    assert report_at(pacer, CALM, now=1020, heartbeat_at=930) == 1035
+
+
+def test_a_heartbeat_that_fails_again_after_the_outage_backs_off():
+    pacer = back_at_1000()
+    pacer.failed(1002, has_timed_out=False)
+    pacer.follow_api(1003, is_answered=True)
+    assert report_at(pacer, CALM, now=1003, heartbeat_at=996) == 1005
+
+
+def test_an_outage_changes_nothing_for_a_heartbeat_that_has_not_failed():
+    assert report_at(back_at_1000(), avoiding("Silent")) == report_at(Pacer(), avoiding("Silent"))
+
+
 @pytest.mark.parametrize("nodes, size_bytes, round_s", [(10, 10**6, 0), (50, 77_000, 55), (100, 10**6, 200)])
 def test_the_round_grows_with_the_cluster(nodes, size_bytes, round_s):
     assert round_of_turns_s(nodes, size_bytes) == pytest.approx(round_s)
@@ -120,9 +154,9 @@ def test_turns_that_began_in_a_short_round_are_spread_over_a_longer_one():
 
     def turn_at(node):
         pacer = Pacer()
-        pacer.report_at(avoiding("Silent"), CALM, 0, node=node, round_s=1, heartbeat_at=5000)
+        report_at(pacer, avoiding("Silent"), now=0, node=node, round_s=1)
         pacer.succeeded(2)
-        return pacer.report_at(avoiding("Silent"), CALM, 1000, node=node, round_s=ROUND_S, heartbeat_at=5000)
+        return report_at(pacer, avoiding("Silent"), node=node)
 
     by_ten_seconds = Counter(turn_at(f"node-{number}") // 10 for number in range(100))
     assert max(by_ten_seconds.values()) < 20
