@@ -9,6 +9,8 @@ DEFAULT_COUNTS = {"virtual": 1, "simulation": 2}
 """In these folders every case plays a whole scenario, so their tests are sampled without the mark."""
 LEFT_OUT = "KUBECARP_LEFT_OUT"
 """The variable that names a file, in which a run of pytest notes the result of ``count_left_out``."""
+_WORD = re.compile(r"[A-Za-z][^/+,]*")
+"""The name of a cell of the sweep has hyphens too, but the pieces between them are no kinds."""
 _NOT_IN_CI = ("acceptance", "timing")
 _NOT_QUICK = ("slow", *_NOT_IN_CI)
 
@@ -30,7 +32,7 @@ def choose(cases, count, first=0):
 def kinds_of(case):
     """Return the words in the ID of a case, such as ``Compatible`` or ``IPv6``, without those that pytest made up."""
     made_up = "|".join(["True", "False", "None", *(rf"{name}\d+" for name in case.callspec.params)])
-    return {word for word in case.callspec.id.split("-") if word[:1].isalpha() and not re.fullmatch(made_up, word)}
+    return {word for word in case.callspec.id.split("-") if _WORD.fullmatch(word) and not re.fullmatch(made_up, word)}
 
 
 def mark_the_rest_slow(items):

@@ -28,7 +28,7 @@ def test_the_cases_outside_the_sample_become_slow():
 
 
 def test_the_scenarios_take_turns_with_their_kinds_and_keep_each_one():
-    tests = {"a": ["Strict", "Compatible", "IPv6"], "b": ["Strict", "Compatible"], "c": [0, "value1", True]}
+    tests = {"a": ["Strict", "Compatible", "IPv6"], "b": ["Strict", "Compatible"], "c": [0, "value1", True, "a/b-c+d"]}
     cases = [case(test, value, "virtual") for test, values in tests.items() for value in values]
     mark_the_rest_slow(cases)
     kept = [(case.function, case.callspec.id) for case in cases if not case.add_marker.called]
