@@ -69,6 +69,7 @@ def test_a_death_is_reported_by_a_few_nodes_at_a_time(make):
     assert_calm(cluster)
 
 
+@pytest.mark.slow
 def test_the_model_is_calm_with_old_agents_while_nothing_happens(make):
     cluster = make(old=range(NODES))
     cluster.run(120)
@@ -76,6 +77,7 @@ def test_the_model_is_calm_with_old_agents_while_nothing_happens(make):
     assert_calm(cluster)
 
 
+@pytest.mark.slow
 def test_the_model_jams_with_agents_that_report_everything_at_once(make):
     cluster = make(old=range(NODES))
     die(cluster, a_master(cluster))
@@ -83,6 +85,7 @@ def test_the_model_jams_with_agents_that_report_everything_at_once(make):
     assert cluster.timeouts > 3 * NODES
 
 
+@pytest.mark.slow
 def test_no_share_of_old_agents_makes_a_group_name_a_dead_master_for_longer(make):
     times_s = []
     for old in (range(NODES), range(0, NODES, 2), range(1, NODES, 2), ()):
@@ -128,6 +131,7 @@ def test_the_votes_for_marking_pods_wait_for_no_turn(make):
         assert {cluster.stored(node)["detour"]["avoidedHosts"][0]["state"] for node in range(1, NODES)} == {state}
 
 
+@pytest.mark.slow
 def test_votes_that_overload_the_api_server_do_not_keep_it_jammed(make):
     cluster = make(marks_pods=True)
     cluster.order(dead=[0], avoided={node_name(0): "Dead"})
@@ -136,6 +140,7 @@ def test_votes_that_overload_the_api_server_do_not_keep_it_jammed(make):
     assert cluster.run(4 * ROUND_S, until=lambda: avoiding(cluster) == NODES - 1) < 4 * ROUND_S
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("pause_s", [1, 2.9])
 def test_a_pause_rewrites_no_service_and_is_soon_forgotten(make, pause_s):
     cluster = make()
@@ -149,6 +154,7 @@ def test_a_pause_rewrites_no_service_and_is_soon_forgotten(make, pause_s):
     assert cluster.most_at_once <= FEW
 
 
+@pytest.mark.slow
 def test_the_restart_of_a_master_rewrites_no_service(make):
     cluster = make()
     node = a_master(cluster)
@@ -170,6 +176,7 @@ def test_a_new_pool_causes_no_timeout(monkeypatch):
     assert_calm(cluster)
 
 
+@pytest.mark.slow
 def test_a_rotation_of_all_keys_causes_no_timeout(make):
     cluster = make()
     for group in list(cluster.objects[Kind.GROUP].values()):

@@ -69,7 +69,9 @@ def test_a_runtime_takes_a_name_without_a_registry_for_one_of_docker_hub():
 
 
 def test_pages_examples_and_chart_name_no_other_image(fork):
-    image = re.compile(r"[\w./-]*(?<!charts/)kubecarp(?=:\d)|(?:repository[:=]|newName:) ?([\w./-]*kubecarp)\b")
+    image = re.compile(
+        r"(?<![\w./-])[\w./-]*(?<!charts/)kubecarp(?=:\d)|(?:repository[:=]|newName:) ?([\w./-]*kubecarp)\b"
+    )
     files = [path for name in ("charts", "docs", "examples") for path in (fork / name).rglob("*")]
     texts = {path: path.read_text() for path in [fork / "README.md", *files] if path.suffix in (".md", ".yaml")}
     names = {(path.name, match[1] or match[0]) for path, text in texts.items() for match in image.finditer(text)}
