@@ -45,10 +45,12 @@ _HEARTBEAT_BACKOFF = 1.5
 If it waited for its turn, ``kubectl carp status`` would blame a healthy node for minutes after one
 failed write.
 """
-_CATCH_UP_ROUNDS = 1.5
-"""The heartbeats that an outage has held up are spread over this many rounds, or half a period.
+_CATCH_UP = 0.5
+"""When the API server returns, a heartbeat waits for this fraction of the time that it is overdue.
 
-That leaves room in the budget for those that fall due meanwhile.
+The heartbeats of a cluster fall due evenly, so they then arrive evenly too, at twice their usual
+rate. With the backoff alone, most would arrive in the first seconds. One that would wait for more
+than a round takes the node's turn.
 """
 _TOLERATED_TIMEOUTS = 1
 """One timeout may be a hiccup, and the operator waits for own news for less than a round."""
@@ -96,7 +98,6 @@ class Pacer:
         node: str,
         round_s: float,
         heartbeat_at: float,
-        period_s: float,
     ) -> float:
         """Return the earliest time at which to replace the status ``written`` with ``latest``."""
         was_waiting = self._is_waiting
@@ -112,8 +113,8 @@ class Pacer:
         if self._timeouts:
             return self._turn_at
         if heartbeat_at <= self._failed_at <= self._returned_at:
-            overdue_s = self._returned_at - heartbeat_at
-            return self._returned_at + _catch_up_s(overdue_s, period_s, round_s)
+            wait_s = _CATCH_UP * (self._returned_at - heartbeat_at)
+            return self._returned_at + wait_s if wait_s < round_s else self._turn_at
         delay_s = max(0.0, self._failed_at - heartbeat_at)
         return min(self._turn_at, heartbeat_at + _HEARTBEAT_BACKOFF * delay_s)
 
@@ -169,17 +170,6 @@ def round_of_turns_s(nodes: int, size_bytes: int) -> float:
     if nodes <= SMALL_CLUSTER_NODES:
         return 0.0
     return nodes * min(size_bytes / _BUDGET_BYTES_PER_S, LONGEST_TURN_S)
-
-
-def _catch_up_s(overdue_s: float, period_s: float, round_s: float) -> float:
-    """Return how long an overdue heartbeat waits after the return of the API server.
-
-    The heartbeats of a cluster fall due evenly over a period. If each waits in proportion to its
-    delay, they arrive evenly too, and all of them soon after a short outage. With the backoff
-    alone, most would arrive in the first seconds.
-    """
-    place = overdue_s % period_s / period_s
-    return place * min(_CATCH_UP_ROUNDS * round_s, period_s / 2)
 
 
 def _about_masters(status: Status) -> tuple[object, ...]:

@@ -245,7 +245,6 @@ class Reporter:
             node=node.name,
             round_s=round_of_turns_s(self.node_count, self._size_bytes),
             heartbeat_at=self._heartbeat_at,
-            period_s=self._heartbeat.period_s,
         )
 
     def _with_heartbeat(self, node: CarpNode, time: str, now: float) -> Report:

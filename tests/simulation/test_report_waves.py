@@ -10,8 +10,6 @@ from simulation.busy_cluster import CORES, BusyCluster
 NODES = 30
 ROUND_S = 37
 """The time in which each of these nodes has a turn."""
-PERIOD_S = 92
-"""The time between two heartbeats of a node."""
 FEW = 10
 """So many reports at once take the API server 7 s. From 15 on, all would time out."""
 
@@ -191,12 +189,12 @@ def test_a_rotation_of_all_keys_causes_no_timeout(make):
 
 
 @pytest.mark.sampled(1)
-@pytest.mark.parametrize("outage_s", [75, 50, 60, 90, 120])
+@pytest.mark.parametrize("outage_s", [75, 60, 90, 120, 200])
 def test_the_heartbeats_that_an_outage_has_delayed_arrive_evenly(make, outage_s):
     cluster = make(seed=outage_s)
     cluster.is_up = False
     cluster.run(outage_s)
     cluster.is_up = True
-    cluster.run(PERIOD_S / 2 + 2)
+    cluster.run(ROUND_S + 5)
     assert len(cluster.reports) == NODES
     assert_calm(cluster)

@@ -29,7 +29,7 @@ def spread(*slots, address="192.0.2.1", **fields):
 
 
 def report_at(pacer, latest, written=CALM, now=1000.0, heartbeat_at=5000.0, *, node="a", round_s=ROUND_S):
-    return pacer.report_at(latest, written, now, node=node, round_s=round_s, heartbeat_at=heartbeat_at, period_s=280)
+    return pacer.report_at(latest, written, now, node=node, round_s=round_s, heartbeat_at=heartbeat_at)
 
 
 @pytest.mark.parametrize(
@@ -118,12 +118,13 @@ def back_at_1000():
     return pacer
 
 
-@pytest.mark.parametrize(
-    "overdue_s, round_s, wait_s", [(2, 100, 1), (70, 100, 35), (270, 100, 135), (350, 100, 35), (70, 8, 3)]
-)
-def test_after_an_outage_a_heartbeat_waits_in_proportion_to_its_delay(overdue_s, round_s, wait_s):
-    due_at = report_at(back_at_1000(), CALM, heartbeat_at=1000 - overdue_s, round_s=round_s)
-    assert due_at == pytest.approx(1000 + wait_s)
+@pytest.mark.parametrize("overdue_s, wait_s", [(2, 1), (70, 35), (198, 99)])
+def test_after_an_outage_a_heartbeat_waits_in_proportion_to_its_delay(overdue_s, wait_s):
+    assert report_at(back_at_1000(), CALM, heartbeat_at=1000 - overdue_s) == 1000 + wait_s
+
+
+def test_after_an_outage_no_heartbeat_waits_for_more_than_a_round():
+    assert report_at(back_at_1000(), CALM, heartbeat_at=800) == report_at(Pacer(), avoiding("Silent"))
 
 
 def test_flapping_probes_do_not_postpone_a_heartbeat_again():
