@@ -231,9 +231,13 @@ class Host:
         """The status of one group, by default of the first."""
         return self.loop.call(self.daemon.status, [name or self.daemon.group_names()[0]])["groups"][0]
 
+    def states(self):
+        """The state of each group by its name. Tests poll it, so it avoids the work of a whole status."""
+        return {name: runner.engine.state.value for name, runner in self.daemon._runners.items()}
+
     @property
     def state(self):
-        return self.group()["state"]
+        return self.states()[self.daemon.group_names()[0]]
 
     # ---- what has happened -----------------------------------------------------------------------
 

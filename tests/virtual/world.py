@@ -99,9 +99,7 @@ class World(logging.Handler):
     def start_in_order(self, first, *others):
         """Start configured hosts, so that the first one is master of all its groups and the others follow it."""
         first.start()
-        self.until(
-            lambda: first.daemon.group_names() and all(one["state"] == "MASTER" for one in first.status()["groups"]), 30
-        )
+        self.until(lambda: set(first.states().values()) == {"MASTER"}, 30)
         for host in others:
             host.start()
         self.run(max(2.0, 5 * first.group()["interval_s"]))
@@ -161,4 +159,4 @@ class World(logging.Handler):
     def masters(self, name=None):
         """The names of the running hosts that are MASTER of a group, as one text."""
         running = [host for host in self.hosts if host.daemon and host.daemon.group_names()]
-        return "".join(host.name for host in running if host.group(name)["state"] == "MASTER")
+        return "".join(host.name for host in running if (host.states()[name] if name else host.state) == "MASTER")
