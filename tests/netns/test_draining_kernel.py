@@ -1,14 +1,16 @@
 """What connection draining writes into a real kernel, read back with the system's own tools."""
 
 import asyncio
+import contextlib
 import re
 import socket
 from ipaddress import ip_address
 
 import pytest
 
-from carp_common.kernel import conntrack, ip_rules, nft_encoding
+from carp_common.kernel import conntrack, ip_rules, nft_encoding, segments
 from carp_common.kernel.netfilter import Netfilter
+from carp_common.kernel.segments import Segment
 from carp_sidecar.clients.draining import kernel as kernel_module
 from carp_sidecar.clients.draining import routes, rules
 from carp_sidecar.clients.draining.kernel import DrainKernel
@@ -295,3 +297,19 @@ def test_an_added_connection_is_established_in_both_directions(lab, client, vip)
     assert first.tcp_state == conntrack.ESTABLISHED
     assert first.status & conntrack.ASSURED
     assert first.status & conntrack.SEEN_REPLY
+
+
+def test_an_added_connection_passes_segments_outside_the_window_that_conntrack_has_seen(lab):
+    client, server = (packed("10.77.0.100"), 40000), (packed("10.77.1.1"), 80)
+    exchange = [Segment(*client, *server, 1000, 5000), Segment(*server, *client, 5000, 1000)]
+    exchange += [segment._replace(sequence=2**30) for segment in exchange]
+    counting = "table ip t { chain out { type filter hook output priority 0; ct state established counter; }; }"
+    lab["a"].namespace.run("nft", "-f", "-", stdin=counting)
+
+    def add_and_send():
+        with contextlib.closing(Netfilter()) as netfilter:
+            conntrack.add_established(netfilter, [conntrack.Direction(socket.IPPROTO_TCP, *client, *server)])
+        segments.send(4, exchange, via=packed("10.77.0.2"))
+
+    lab["a"].namespace.call(add_and_send)
+    assert "counter packets 4 " in lab["a"].namespace.run("nft", "list", "ruleset")
