@@ -15,6 +15,12 @@ _NOT_IN_CI = ("acceptance", "timing")
 _NOT_QUICK = ("slow", *_NOT_IN_CI)
 
 
+def in_ci(values, *kept):
+    """Return ``values`` as the cases of a test. CI runs those in ``kept``, and `make acceptance` the others."""
+    assert set(kept) <= set(values), "a kept value is not among the values"
+    return [value if value in kept else pytest.param(value, marks=pytest.mark.acceptance) for value in values]
+
+
 def choose(cases, count, first=0):
     """Return the positions of ``count`` cases. After ``first``, each has the most values that no earlier choice has.
 

@@ -23,6 +23,7 @@ from lab.hosts.draining import (
 )
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import STEADY, VIP4, VIP6, group, hand_over, start_cluster, wait_master
+from lab.sampling import in_ci
 from lab.traffic import answering
 from lab.traffic.mixed_clients import MixedClients
 from lab.traffic.silent_clients import LIMIT_S, STRICT_FIREWALL, Clients, Server, ask, serve, wait_outcome, wait_rules
@@ -91,7 +92,7 @@ def draining_tables(host):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("move", ["demote", "exclude", "preemption"])
+@pytest.mark.parametrize("move", in_ci(["demote", "exclude", "preemption"], "demote"))
 def test_each_kind_of_planned_move_drains(lab, clients, move):
     a, b = start(lab, virtual_mac=False, **PATIENT)
     old = connect(clients)
@@ -108,7 +109,7 @@ def test_each_kind_of_planned_move_drains(lab, clients, move):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("move", ["preemption", "demote"])
+@pytest.mark.parametrize("move", in_ci(["preemption", "demote"], "preemption"))
 def test_a_member_that_takes_over_as_it_starts_resets_no_connection(lab, move):
     answering.serve(lab, lab["a"], lab["b"])
     a, b = start(lab, addresses=LOCAL, preemption={"enabled": move == "preemption"}, **PATIENT)
@@ -211,7 +212,7 @@ def test_stateful_firewalls_need_only_the_rule_for_tickles(lab, clients, new):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("gap_s", [0, 2])
+@pytest.mark.parametrize("gap_s", in_ci([0, 2], 0))
 def test_several_former_masters_drain_and_a_death_costs_only_its_own_connections(lab, clients, gap_s):
     a, b, c = start(lab, 3, reset_after="6s")
     old = []

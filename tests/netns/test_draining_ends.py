@@ -23,6 +23,7 @@ from lab.hosts.draining import (
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import STEADY, group, hand_over, wait_master
 from lab.released import RELEASES, unpack
+from lab.sampling import in_ci
 from lab.traffic.silent_clients import LIMIT_S, STRICT_FIREWALL, Clients, ask, wait_copied, wait_outcome
 
 pytestmark = pytest.mark.needs("netns", "nft")
@@ -84,7 +85,7 @@ BROKEN_PATHS = {
 
 
 @pytest.mark.sampled(1)
-@pytest.mark.parametrize("path", BROKEN_PATHS)
+@pytest.mark.parametrize("path", in_ci(BROKEN_PATHS, "filtered-replies", "filtered-returns", "notrack"))
 def test_a_path_that_is_broken_from_the_start(lab, clients, goal, path):
     a, b = start(lab)
     opened = open_all(clients, b, LOCAL if path == "notrack" else ADDRESSES)
@@ -119,7 +120,9 @@ ENDS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("end", ENDS)
+@pytest.mark.parametrize(
+    "end", in_ci(ENDS, "filtered-passed", "lost-policy-rules", "death", "deposed", "setting-removed")
+)
 def test_a_fault_during_the_draining(lab, clients, goal, end):
     a, b = start(lab, **check(lab, demotion="Exclude"))
     opened = open_all(clients, b)
@@ -203,7 +206,7 @@ def test_a_failed_check_and_a_stop_do_not_drain(lab, clients, goal, cause, reaso
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("setting", ["hook", "routes", "authentication"])
+@pytest.mark.parametrize("setting", in_ci(["hook", "routes", "authentication"], "hook"))
 def test_a_group_that_cannot_drain_says_so_and_resets_its_clients(lab, clients, setting):
     (key := lab.directory / "password").touch(mode=0o600)
     key.write_text("a long password")

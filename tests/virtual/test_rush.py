@@ -8,6 +8,7 @@ from carp_protocol.election.failure_detector import FailureDetector
 from carp_sidecar.clients.master import Master
 from carp_sidecar.runtime.rush import LONGEST_RUSH_S, Rush
 from lab.hosts.sidecar import VIP4, group
+from lab.sampling import in_ci
 from virtual.kernel import Mood
 from virtual.tcp import ClientConnection
 from virtual.world import World
@@ -211,7 +212,7 @@ def pause(folder, pause_s, phase_s):
 
 
 @pytest.mark.parametrize("pause_s", [0.15, *(pytest.param(one, marks=pytest.mark.slow) for one in (0.06, 0.1, 1))])
-@pytest.mark.parametrize("phase_s", [0.03, pytest.param(0.1, marks=pytest.mark.slow), 0.17])
+@pytest.mark.parametrize("phase_s", in_ci([0.03, 0.1, 0.17], 0.03, 0.17))
 def test_a_pause_moves_no_more_groups_than_without_the_rush_and_loses_no_connection(
     tmp_path, monkeypatch, pause_s, phase_s
 ):

@@ -5,7 +5,7 @@ from unittest.mock import Mock, call
 import pytest
 
 from lab.run_report import Row, left_out
-from lab.sampling import choose, count_left_out, mark_the_rest_slow
+from lab.sampling import choose, count_left_out, in_ci, mark_the_rest_slow
 
 
 @pytest.mark.parametrize("count, chosen", [(1, [0]), (3, [0, 4, 2]), (9, [0, 4, 2, 1, 3, 5])])
@@ -43,3 +43,7 @@ def test_the_report_says_what_the_quick_part_leaves_out():
         "  for `make test-slow` and CI: 1 in unit",
         "  for `make acceptance`: 2 in unit",
     ]
+
+
+def test_values_that_are_not_kept_in_ci_go_to_acceptance():
+    assert in_ci("ab", "b") == [pytest.param("a", marks=pytest.mark.acceptance), "b"]
