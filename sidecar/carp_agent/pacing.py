@@ -86,6 +86,7 @@ class Pacer:
         self._timeouts = 0
         """How many writes in a row have timed out."""
         self._is_answered = True
+        """Whether the API server has answered the last probe."""
         self._returned_at = -math.inf
         """When the API server began to answer again after a failed write."""
 

@@ -10,7 +10,7 @@ DEFAULT_COUNTS = {"virtual": 1, "simulation": 2}
 LEFT_OUT = "KUBECARP_LEFT_OUT"
 """The variable that names a file, in which a run of pytest notes the result of ``count_left_out``."""
 _WORD = re.compile(r"[A-Za-z][^/+,]*")
-"""The name of a cell of the sweep has hyphens too, but the pieces between them are no kinds."""
+"""A word of a test's ID. It excludes the pieces of a sweep cell's name, which has hyphens too."""
 _NOT_IN_CI = ("acceptance", "timing")
 _NOT_QUICK = ("slow", *_NOT_IN_CI)
 

@@ -147,6 +147,7 @@ class Cluster:
         lacks_sidecar = any(one.reported and not one.sidecar_running for one in carp_nodes.values())
         now = time.time() + self.ahead_s
         lacks_report = any(one.is_overdue(now) for one in carp_nodes.values())
+        # A missing, crashed or stuck pod can cause each of these, and only the pod shows which.
         pods = self._pods() if incomplete or lacks_members or lacks_sidecar or lacks_report else []
         snapshot = Snapshot(
             groups=tuple(groups),
