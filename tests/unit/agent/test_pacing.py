@@ -127,6 +127,23 @@ def test_after_an_outage_no_heartbeat_waits_for_more_than_a_round():
     assert report_at(back_at_1000(), CALM, heartbeat_at=800) == report_at(Pacer(), avoiding("Silent"))
 
 
+@pytest.mark.parametrize("failed_at", [930, 960, 1000])
+def test_the_wait_begins_with_the_first_answer_and_not_during_the_outage(failed_at):
+    pacer = Pacer()
+    pacer.follow_api(900, is_answered=False)
+    pacer.failed(failed_at, has_timed_out=False)
+    pacer.follow_api(failed_at, is_answered=False)
+    pacer.follow_api(1000, is_answered=True)
+    assert report_at(pacer, CALM, heartbeat_at=930) == 1035
+
+
+def test_a_failed_write_is_no_outage_if_the_probes_are_answered():
+    pacer = Pacer()
+    pacer.failed(1002, has_timed_out=False)
+    pacer.follow_api(1010, is_answered=True)
+    assert report_at(pacer, CALM, now=1010, heartbeat_at=1000) == 1003
+
+
 def test_flapping_probes_do_not_postpone_a_heartbeat_again():
     pacer = back_at_1000()
     pacer.follow_api(1010, is_answered=False)
