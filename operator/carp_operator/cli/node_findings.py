@@ -7,6 +7,7 @@ import functools
 import math
 from collections.abc import Collection, Iterable, Mapping
 
+from carp_common.large_clusters import SMALL_CLUSTER_NODES
 from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import (
@@ -63,7 +64,7 @@ def evaluate_nodes(
             findings[name].append(Finding(Level.NOTE, Note.DRAINING, message))
         # On a dead node, or after an uninstallation, the agent is not the cause.
         if name in live and not snapshot.uninstalled:
-            findings[name] += _silent_agent_findings(doubts, pod)
+            findings[name] += _silent_agent_findings(doubts, pod, len(snapshot.carp_nodes))
     for name, finding in (
         *_avoided_host_findings(snapshot, silent, now),
         *warning_findings(snapshot, now, selected, recent_s),
@@ -166,16 +167,22 @@ def _out_of_service_findings(node: Node) -> Iterable[Finding]:
         )
 
 
-def _silent_agent_findings(doubts: list[Doubt], pod: NodePod | None) -> list[Finding]:
+def _silent_agent_findings(
+    doubts: list[Doubt], pod: NodePod | None, node_count: int
+) -> list[Finding]:
     """Say that the agent has missed its heartbeat, or does not become ready."""
+    log = f"`kubectl -n {pod.namespace} logs {pod.name} -c agent`" if pod else "its log"
+    remedy = f"{log} says why"
     if Doubt.AGENT_NOT_READY in doubts:
         fault = "its agent is not ready: it does not reach the API server, or its pod fails"
     elif Doubt.MISSED_HEARTBEAT in doubts:
         fault = "its agent does not reach the API server, so its report may be outdated"
+        # After an outage, the overdue heartbeats of a large cluster wait (``carp_agent.pacing``).
+        if node_count > SMALL_CLUSTER_NODES:
+            remedy += ". If the API server has just returned, the agent only waits for its turn"
     else:
         return []
-    log = f"`kubectl -n {pod.namespace} logs {pod.name} -c agent`" if pod else "its log"
-    return [Finding(Level.LOOK, Note.NOT_REPORTING, f"{fault}; {log} says why")]
+    return [Finding(Level.LOOK, Note.NOT_REPORTING, f"{fault}; {remedy}")]
 
 
 def _avoided_host_findings(

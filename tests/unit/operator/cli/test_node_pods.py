@@ -121,6 +121,19 @@ def test_a_missed_heartbeat_names_the_node_whatever_its_clock_says(cluster, cloc
     assert ("its agent does not reach the API server" in str(found.node_findings.get("b"))) == is_named
 
 
+@pytest.mark.parametrize("nodes, agent_is_ready, may_wait", [(10, True, False), (11, True, True), (11, False, False)])
+def test_only_a_large_cluster_may_owe_a_missed_heartbeat_to_the_turns(cluster, nodes, agent_is_ready, may_wait):
+    def miss(carp_node):
+        carp_node["status"]["heartbeat"] = {"time": format_time(cluster.now - 100), "periodSeconds": 20}
+        carp_node["metadata"]["managedFields"] = [{"subresource": "status", "time": format_time(cluster.now - 100)}]
+
+    for number in range(len(cluster.objects[Kind.CARP_NODE]), nodes):
+        cluster.add_node(f"other-{number}", f"10.77.0.{100 + number}")
+    (finding,) = status(cluster, pod(cluster, 500, agent_is_ready=agent_is_ready), miss).node_findings["b"]
+    assert "`kubectl -n carp logs pod-b -c agent` says why" in finding.sentence
+    assert ("only waits for its turn" in finding.sentence) == may_wait
+
+
 @pytest.mark.parametrize(
     "fields, is_healthy",
     [({"message": "late"}, False), ({"condition": ""}, False), ({"message": "x", "condition": "probe-port"}, True)],
