@@ -1,7 +1,9 @@
 """The part ``events`` of `make bench-scale`: how the control plane copes with an event that every node notices."""
 
+import contextlib
 import time
 from collections import Counter
+from http import HTTPStatus
 
 from bench.scale_control import costs
 from bench.scale_groups import GROUP, condition, say
@@ -9,6 +11,7 @@ from bench.scale_layout import node_name
 from bench.scale_stubs import master_of
 from carp_operator.api.names import ROTATE_KEY_ANNOTATION
 from lab.kube.groups import CARP_NODE
+from lab.kube.kube_client import ApiError
 
 EVENTS = {
     "new-pool": "the pool is created",
@@ -29,10 +32,11 @@ RESTART_S = 6.0
 OUTAGE_S = 60.0
 QUIET_S = 6.0
 POLL_S = 0.25
+_OVERLOADED = (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.GATEWAY_TIMEOUT)
 
 
 def measure(cluster, names):
-    """Return the figures of each of these events."""
+    """Return the figures of each of these events. After a jam that does not clear, the others are left out."""
     if "new-pool" not in names:
         cluster.order(has_client_lists=True)
         cluster.create_pool()
@@ -40,10 +44,17 @@ def measure(cluster, names):
     figures = {}
     events = Events(cluster)
     for name in filter(names.__contains__, EVENTS):
+        if not all(earlier["has_ended"] for earlier in figures.values()) and not events.clear_jam():
+            say(f"the API server stays jammed; measure the event {name} and those after it with --events")
+            break
         say(EVENTS[name])
         figures[name] = events.measure(name)
         say(str({key: round(value, 1) for key, value in figures[name].items()}))
     return figures
+
+
+class Jammed(Exception):
+    """The API server has not served a request of the benchmark before the deadline of the event."""
 
 
 class Events:
@@ -60,10 +71,16 @@ class Events:
             time.sleep(OUTAGE_S)
             self._cluster.plane.start_api()
         self._deadline = time.monotonic() + PATIENCE_S
-        with self._cluster.limiting_the_api_server(), costs(self._cluster, figures, name):
+        more, has_ended = {}, False
+        with self._cluster.limiting_the_api_server(), costs(self._cluster, figures, name), contextlib.suppress(Jammed):
             more = getattr(self, name.replace("-", "_"))() or {}
             has_ended = self._rest()
         return figures[name] | more | {"has_ended": has_ended}
+
+    def clear_jam(self):
+        """Let the API server work without its limit, so that no event pays for the last. Return whether that helps."""
+        self._deadline = time.monotonic() + PATIENCE_S
+        return self._rest()
 
     def new_pool(self):
         cluster = self._cluster
@@ -90,20 +107,33 @@ class Events:
     def not_ready(self):
         cluster = self._cluster
         for node in cluster.orders["dead"]:
-            cluster.plane.set_ready(node_name(node), None)
+            self._request(cluster.plane.set_ready, node_name(node), None)
         cluster.order(translated=0)  # kube-proxy has dropped the dead pods.
 
     def rotation(self):
         api = self._cluster.api
-        for group in api.list(GROUP):
-            api.annotate(GROUP, group["metadata"]["name"], {ROTATE_KEY_ANNOTATION: "now"})
+        for group in self._request(api.list, GROUP):
+            self._request(api.annotate, GROUP, group["metadata"]["name"], {ROTATE_KEY_ANNOTATION: "now"})
 
     def outage(self):
         self._wait(lambda: self._cluster.operator.figures()["carp_operator_leader"])
 
+    def _request(self, method, *arguments):
+        """Make a request, and repeat it while the API server is overloaded."""
+        while time.monotonic() <= self._deadline:
+            try:
+                return method(*arguments)
+            except TimeoutError:
+                pass
+            except ApiError as error:
+                if error.status not in _OVERLOADED:
+                    raise
+            time.sleep(POLL_S)
+        raise Jammed
+
     def _entries(self):
         """The entries of all groups, because node 0 is a member of each."""
-        return self._cluster.api.get(CARP_NODE, node_name(0))["spec"]["groups"]
+        return self._request(self._cluster.api.get, CARP_NODE, node_name(0))["spec"]["groups"]
 
     def _typical_master(self):
         counts = Counter(master_of(entry, self._cluster.orders) for entry in self._entries())

@@ -1,0 +1,65 @@
+"""The benchmark of scale reports a jammed API server, whose timeouts also hit the benchmark's own requests."""
+
+import contextlib
+from types import SimpleNamespace
+
+import pytest
+
+from bench import scale_events
+from lab.kube.kube_client import ApiError
+
+
+class Cluster:
+    """Has one group. Each attempt to rotate its key raises the next of ``errors``, as long as there is one."""
+
+    limiting_the_api_server = contextlib.nullcontext
+
+    def __init__(self, errors, *, stays_jammed=False):
+        self.errors = iter(errors)
+        self.rotated = []
+        self.api = SimpleNamespace(list=lambda _: [{"metadata": {"name": "web"}}], annotate=self.annotate)
+        self.plane = SimpleNamespace(stop_api=lambda: None, start_api=lambda: None)
+        self.operator = SimpleNamespace(writes=lambda: 0, figures=lambda: {"carp_operator_leader": 1})
+        self.order = self.create_pool = self.end_set_up = lambda **_: None
+        self.has_unwritten_reports = lambda: stays_jammed
+
+    def annotate(self, _kind, name, _annotations):
+        if error := next(self.errors, None):
+            raise error
+        self.rotated.append(name)
+
+
+@pytest.fixture(autouse=True)
+def virtual_clock(monkeypatch):
+    slept = []
+    monkeypatch.setattr(scale_events, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append))
+    monkeypatch.setattr(scale_events, "PATIENCE_S", 10)
+    monkeypatch.setattr(scale_events, "say", print)
+
+    def costs(_cluster, figures, name):
+        figures[name] = {}
+        return contextlib.nullcontext()
+
+    monkeypatch.setattr(scale_events, "costs", costs)
+
+
+def test_a_request_is_repeated_while_the_server_is_overloaded():
+    cluster = Cluster([TimeoutError(), ApiError("PATCH", 429, "", ""), ApiError("PATCH", 504, "", "")])
+    assert scale_events.measure(cluster, ["rotation"]) == {"rotation": {"has_ended": True}}
+    assert cluster.rotated == ["web"]
+
+
+def test_a_refused_request_is_not_taken_for_a_jam():
+    with pytest.raises(ApiError, match="403"):
+        scale_events.measure(Cluster([ApiError("PATCH", 403, "", "")]), ["rotation"])
+
+
+def test_the_next_event_is_measured_if_a_jam_clears():
+    figures = scale_events.measure(Cluster(iter(TimeoutError, None)), ["rotation", "outage"])
+    assert figures == {"rotation": {"has_ended": False}, "outage": {"has_ended": True}}
+
+
+def test_the_figures_so_far_are_kept_if_a_jam_stays(capsys):
+    figures = scale_events.measure(Cluster([], stays_jammed=True), ["rotation", "outage"])
+    assert figures == {"rotation": {"has_ended": False}}
+    assert "measure the event outage" in capsys.readouterr().out
