@@ -179,7 +179,7 @@ def _silent_agent_findings(
         fault = "its agent does not reach the API server, so its report may be outdated"
         # After an outage, the overdue heartbeats of a large cluster wait (``carp_agent.pacing``).
         if node_count > SMALL_CLUSTER_NODES:
-            remedy += ". If the API server has just returned, the agent only waits for its turn"
+            remedy += ". If the API server has just returned, the agent may be waiting for its turn"
     else:
         return []
     return [Finding(Level.LOOK, Note.NOT_REPORTING, f"{fault}; {remedy}")]

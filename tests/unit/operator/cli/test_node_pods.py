@@ -131,7 +131,7 @@ def test_only_a_large_cluster_may_owe_a_missed_heartbeat_to_the_turns(cluster, n
         cluster.add_node(f"other-{number}", f"10.77.0.{100 + number}")
     (finding,) = status(cluster, pod(cluster, 500, agent_is_ready=agent_is_ready), miss).node_findings["b"]
     assert "`kubectl -n carp logs pod-b -c agent` says why" in finding.sentence
-    assert ("only waits for its turn" in finding.sentence) == may_wait
+    assert ("waiting for its turn" in finding.sentence) == may_wait
 
 
 @pytest.mark.parametrize(
