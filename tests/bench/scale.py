@@ -127,7 +127,7 @@ def event_rows(name):
     """The rows of one event of the part ``events``. Their cells are empty if that event has not run."""
 
     def row(show):
-        return lambda figures: show(figures[name]) if name in figures else ""
+        return lambda figures: show(figures[name]) if figures.get(name) else ""
 
     shows = {
         "the new master is named after": lambda f: f"{f['named_after_s']:.1f} s" if "named_after_s" in f else "",

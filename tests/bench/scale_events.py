@@ -36,19 +36,21 @@ _OVERLOADED = (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.GATEWAY_TIMEOUT)
 
 
 def measure(cluster, names):
-    """Return the figures of each of these events. After a jam that does not clear, the others are left out."""
+    """Return the figures of each of these events. They are None after a jam that does not clear."""
     if "new-pool" not in names:
         cluster.order(has_client_lists=True)
         cluster.create_pool()
         cluster.end_set_up()
-    figures = {}
+    figures = dict.fromkeys(names)
     events = Events(cluster)
+    is_jammed = False
     for name in filter(names.__contains__, EVENTS):
-        if not all(earlier["has_ended"] for earlier in figures.values()) and not events.clear_jam():
+        if is_jammed and not events.clear_jam():
             say(f"the API server stays jammed; measure the event {name} and those after it with --events")
             break
         say(EVENTS[name])
         figures[name] = events.measure(name)
+        is_jammed = not figures[name]["has_ended"]
         say(str({key: round(value, 1) for key, value in figures[name].items()}))
     return figures
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from bench import scale_events
+from bench import scale, scale_events
 from lab.kube.kube_client import ApiError
 
 
@@ -61,5 +61,6 @@ def test_the_next_event_is_measured_if_a_jam_clears():
 
 def test_the_figures_so_far_are_kept_if_a_jam_stays(capsys):
     figures = scale_events.measure(Cluster([], stays_jammed=True), ["rotation", "outage"])
-    assert figures == {"rotation": {"has_ended": False}}
+    assert figures == {"rotation": {"has_ended": False}, "outage": None}, "None replaces an earlier run's figures"
+    assert {show(figures) for show in scale.event_rows("outage").values()} == {""}
     assert "measure the event outage" in capsys.readouterr().out
