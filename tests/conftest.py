@@ -18,7 +18,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from lab.machines.machine import NEW as NEW_MACHINE
-from lab.sampling import LEFT_OUT, count_left_out, mark_the_rest_slow
+from lab.sampling import LEFT_OUT, count_left_out, mark_repetitions_for_acceptance, mark_the_rest_slow
 from tools.programs import CONTROL_PLANE, NO_TRAEFIK, PROGRAMS, find, provide_traefik
 
 # Deadlines and the check for slow generators look at the wall clock, so a busy machine would fail them.
@@ -130,8 +130,9 @@ def pytest_collection():
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Apply the mark ``sampled``, before pytest selects tests by their marks."""
+    """Mark the cases outside the samples, before pytest selects tests by their marks."""
     mark_the_rest_slow(items)
+    mark_repetitions_for_acceptance(items)
     if path := os.environ.pop(LEFT_OUT, ""):
         Path(path).write_text(json.dumps(count_left_out(items)))
 

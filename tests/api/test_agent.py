@@ -119,6 +119,7 @@ def status_of(pid: int, name: str) -> str:
     return next(line.partition(":")[2].strip() for line in lines if line.startswith(f"{name}:"))
 
 
+@pytest.mark.acceptance
 def test_the_heartbeat_slows_down_with_the_number_and_size_of_the_carp_nodes(
     cluster: Cluster, member: KubeMember
 ) -> None:
@@ -412,6 +413,7 @@ def test_deleting_the_carp_node_removes_the_addresses(
     assert member.config()["group"] == []
 
 
+@pytest.mark.acceptance
 def test_a_stopping_agent_reports_that_the_sidecar_has_ended(cluster: Cluster, member: KubeMember, goal) -> None:
     add_backup(cluster)
     member.sidecar.signal(signal.SIGTERM)

@@ -99,6 +99,7 @@ def test_deployment_tools_succeed_only_when_the_newest_generation_runs(
     assert conclusions(control_plane, kind, name) == (True, "Healthy")
 
 
+@pytest.mark.acceptance
 @pytest.mark.parametrize(
     "kind, body", [(GROUP, carp_group("new-group")), (POOL, carp_pool("new-pool"))], ids=["group", "pool"]
 )

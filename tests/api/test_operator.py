@@ -12,6 +12,7 @@ from lab.kube.kube_client import LONG_S, Json, KubeClient
 from lab.kube.objects import secret
 from lab.kube.operator_process import NAMESPACE, Operator
 from lab.kube.stub_agents import StubAgents
+from lab.sampling import in_ci
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 
@@ -48,7 +49,7 @@ def test_a_key_is_made_and_never_shown(agents: StubAgents, api: KubeClient, oper
     assert ring["data"]["key-1"] not in operator.log()
 
 
-@pytest.mark.parametrize("case", REFUSED_LATER, ids=lambda case: case.title)
+@pytest.mark.parametrize("case", in_ci(REFUSED_LATER, *REFUSED_LATER[::4]), ids=lambda case: case.title)
 def test_a_conflicting_group_is_refused_with_a_message(agents: StubAgents, api: KubeClient, case: RefusedLater) -> None:
     for name, spec in case.others.items():
         api.create(carp_group(name) | {"spec": spec})

@@ -59,6 +59,7 @@ def serve(plane: ControlPlane, name: str, within_s: float = LONG_S) -> None:
     plane.api.delete(GROUP, name)
 
 
+@pytest.mark.acceptance
 def test_an_operator_without_crds_is_not_ready_and_begins_whenever_they_come(
     waiting: Operator, bare_plane: ControlPlane, crds: list[Json]
 ) -> None:

@@ -15,6 +15,7 @@ from chart import alert_cases as cluster
 from chart import host_alert_cases as hosts
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import STEADY, Sidecar, group, wait_single_master
+from lab.sampling import in_ci
 from tools.dashboard import dashboard
 
 PANELS = {panel["title"]: panel for panel in json.loads(dashboard())["panels"]}
@@ -134,7 +135,7 @@ def test_every_dashboard_query_returns_data(lab, tmp_path):
 
 
 @pytest.mark.needs("netns", "prometheus")
-@pytest.mark.parametrize("setup", ["cluster", "pairs"])
+@pytest.mark.parametrize("setup", in_ci(["cluster", "pairs"], "cluster"))
 def test_all_panels_when_healthy_in_a_split_brain_and_with_no_sidecar_left(lab, tmp_path, setup):
     sidecars = [start_sidecar(lab, name, advskew=rank * 50, **STEADY) for rank, name in enumerate("ab")]
     if setup == "cluster":

@@ -81,6 +81,7 @@ def test_helm_test_passes_when_every_node_reports(installation: Installation, tm
     assert installation.plane.api.list(GROUP) == [], "it writes nothing"
 
 
+@pytest.mark.acceptance
 def test_helm_test_finds_crds_that_check_nothing(installation: Installation, tmp_path: Path) -> None:
     installation.install()
     api = installation.plane.api

@@ -71,6 +71,7 @@ def test_install_upgrade_rollback_uninstall(cluster_helm: Helm, api: KubeClient)
     assert api.find(*daemonset) is None
 
 
+@pytest.mark.acceptance
 @pytest.mark.needs("helm4")
 def test_the_plugin_finds_an_installation_whose_image_is_missing(
     control_plane: ControlPlane, api: KubeClient, tmp_path: Path
@@ -94,6 +95,7 @@ def test_the_plugin_finds_an_installation_whose_image_is_missing(
     assert "vip-kubecarp-agent a cannot pull the image kubecarp:missing" in said
 
 
+@pytest.mark.acceptance
 def test_every_switch_can_be_turned_in_one_upgrade(cluster_helm: Helm, control_plane: ControlPlane) -> None:
     control_plane.install(MONITORING)
     install(cluster_helm, values=ALL_ON | {"fullnameOverride": "", "nameOverride": ""})
@@ -173,6 +175,7 @@ def test_installing_into_a_labelled_namespace_gives_no_warning(cluster_helm: Hel
         control_plane.api.patch("v1/Namespace", NAMESPACE, labels)
 
 
+@pytest.mark.acceptance
 def test_the_notes_advise_marks_only_with_cilium_and_a_pool_only_at_first(cluster_helm: Helm, api: KubeClient) -> None:
     def notes(*words: str) -> str:
         return cluster_helm.run("upgrade", RELEASE, str(CHART), "--namespace", NAMESPACE, *words)

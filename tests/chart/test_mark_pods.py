@@ -167,6 +167,7 @@ def replicas(installation, control_plane, tmp_path):
         assert "Traceback" not in one.log()
 
 
+@pytest.mark.acceptance
 def test_replicas_mark_once_for_each_silence_and_need_no_leader(installation, replicas, control_plane, api):
     leader, standby = replicas
     leader.start(*installation.arguments)

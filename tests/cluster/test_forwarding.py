@@ -81,10 +81,8 @@ def wait_named(cluster, address, node, cause):
     wait_until(is_named, READY_S, f"the status of {node} says: {cause}", 0.3)
 
 
-@pytest.mark.parametrize(
-    "fault",
-    [routes_lost, *(pytest.param(one, marks=pytest.mark.acceptance) for one in (forwarding_off, network_unavailable))],
-)
+@pytest.mark.acceptance
+@pytest.mark.parametrize("fault", [routes_lost, forwarding_off, network_unavailable])
 def test_the_address_leaves_a_node_that_cannot_reach_the_pods(web, fault):
     address, master = serve(web)
     with fault(web, web[master]) as cause:

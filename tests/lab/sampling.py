@@ -1,4 +1,7 @@
-"""The mark ``sampled(count)``: `make test` runs so many cases of a parametrized test, and the others are slow."""
+"""Chooses the cases of a parametrized test that `make test` runs, and those that CI runs.
+
+With the mark ``sampled(count)``, `make test` runs so many cases, and the others are slow.
+"""
 
 import re
 from collections import Counter, defaultdict
@@ -7,6 +10,8 @@ import pytest
 
 DEFAULT_COUNTS = {"virtual": 1, "simulation": 2}
 """In these folders every case plays a whole scenario, so their tests are sampled without the mark."""
+VIRTUAL_CASES_IN_CI = 3
+"""So many cases of a test on the virtual clock run in CI, apart from those that add a kind."""
 LEFT_OUT = "KUBECARP_LEFT_OUT"
 """The variable that names a file, in which a run of pytest notes the result of ``count_left_out``."""
 _WORD = re.compile(r"[A-Za-z][^/+,]*")
@@ -17,7 +22,7 @@ _NOT_QUICK = ("slow", *_NOT_IN_CI)
 
 def in_ci(values, *kept):
     """Return ``values`` as the cases of a test. CI runs those in ``kept``, and `make acceptance` the others."""
-    assert set(kept) <= set(values), "a kept value is not among the values"
+    assert all(value in values for value in kept), "a kept value is not among the values"
     return [value if value in kept else pytest.param(value, marks=pytest.mark.acceptance) for value in values]
 
 
@@ -70,6 +75,26 @@ def mark_the_rest_slow(items):
 
 def _least_used(cases, uses):
     return min(range(len(cases)), key=lambda place: sum(uses[kind] for kind in kinds_of(cases[place])))
+
+
+def mark_repetitions_for_acceptance(items):
+    """Give the mark ``acceptance`` to the slow cases of ``tests/virtual`` that only vary or combine other cases.
+
+    A test keeps each of its kinds in CI, and with the mark ``sampled`` all its cases.
+    """
+    by_test = defaultdict(list)
+    for item in items:
+        is_exempt = any(map(item.get_closest_marker, ("sampled", *_NOT_IN_CI)))
+        if item.path.parent.name == "virtual" and hasattr(item, "callspec") and not is_exempt:
+            by_test[item.function].append(item)
+    for cases in by_test.values():
+        cases.sort(key=lambda case: bool(case.get_closest_marker("slow")))
+        kinds = set()
+        for rank, place in enumerate(choose([case.callspec.params for case in cases], len(cases))):
+            case = cases[place]
+            if rank >= VIRTUAL_CASES_IN_CI and kinds_of(case) <= kinds and case.get_closest_marker("slow"):
+                case.add_marker(pytest.mark.acceptance)
+            kinds |= kinds_of(case)
 
 
 def count_left_out(items):

@@ -56,7 +56,7 @@ def test_connections_survive_several_moves_and_an_upgrade_and_are_counted(lab, n
     lab["a"].namespace.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{nodes.rules('a')}")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_rebooted_node_preempts_only_when_its_detour_can_pass_connections_on(lab, nodes):
     nodes.elect(preemption={"enabled": True})
     a, b, _ = nodes.sidecars

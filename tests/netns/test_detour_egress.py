@@ -327,7 +327,7 @@ def test_a_udp_flow_loses_an_address_that_was_taken_away_while_no_detour_ran(nod
     exchange(kept)
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_busy_udp_flow_follows_each_change_of_the_rules(nodes, lab):
     nodes.elect()
     busy = BusyFlows(nodes, "b")

@@ -308,7 +308,7 @@ def test_a_master_on_a_bridge_serves_alone_and_says_so(lab, nodes):
     assert "kubecarp-slots" not in nodes.rules("a")
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_with_tcp_no_client_loses_its_pod_while_all_detours_are_away(nodes):
     nodes.elect()
     nodes.view = fields() | {"spread": (Spread(ADDRESSES, tuple("abc"), tcp_only=ADDRESSES),)}

@@ -108,8 +108,8 @@ def test_each_kind_of_planned_move_drains(lab, clients, move):
     assert (answers(old), answers(connect(clients))) == ("aaAA", "bbBB")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("move", in_ci(["preemption", "demote"], "preemption"))
+@pytest.mark.acceptance
+@pytest.mark.parametrize("move", ["preemption", "demote"])
 def test_a_member_that_takes_over_as_it_starts_resets_no_connection(lab, move):
     answering.serve(lab, lab["a"], lab["b"])
     a, b = start(lab, addresses=LOCAL, preemption={"enabled": move == "preemption"}, **PATIENT)
@@ -227,7 +227,7 @@ def test_several_former_masters_drain_and_a_death_costs_only_its_own_connections
     assert answers(one for one in old if one not in of_c) == "aaAAbbBBaaAA"
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 @pytest.mark.parametrize("origin", ["a", "A"], ids=["program", "routed container"])
 def test_a_former_master_does_not_take_the_connections_of_its_own_clients_for_served(lab, origin):
     answering.serve(lab, lab["a"], lab["b"], lab["c"])

@@ -187,7 +187,7 @@ def test_a_killed_daemon_leaves_nothing(lab, clients, with_guardian):
         assert "kubecarp" not in ruleset(a.host)
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 @pytest.mark.parametrize(
     "cause, reason",
     [("check", "the health check primary failed"), ("resign", "this host resigned"), ("stop", "")],

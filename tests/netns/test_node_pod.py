@@ -75,7 +75,7 @@ def test_a_lost_carrier_a_missing_fence_and_a_refused_handover(pod, lab):
     pod.wait_healthy()
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_sidecar_that_exits_and_finds_its_ports_taken(pod):
     pod.sidecar.stop()
     node = pod.wait_node(lambda node: not node.sidecar_running, "the sidecar is gone")
@@ -102,7 +102,7 @@ def test_a_host_with_another_key_that_takes_the_address(pod, lab):
     pod.wait_healthy(timeout_s=120)
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_member_that_is_missing_from_the_unicast_list(pod, lab):
     pod.configure(peers={"mode": "Unicast", "addresses": ["10.77.0.33"]})
     peers = {"mode": "Unicast", "addresses": [pod.host.address()]}
@@ -118,7 +118,7 @@ def test_a_member_that_is_missing_from_the_unicast_list(pod, lab):
 # ---- from the agent to the sidecar and the detour ------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_configuration_that_cannot_be_written(pod):
     folder = pod.sidecar.agent_folder
     mode = folder.stat().st_mode
@@ -132,7 +132,7 @@ def test_a_configuration_that_cannot_be_written(pod):
     assert pod.sidecar.group()["version"] == "v2"
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_an_api_server_that_refuses_the_node(pod):
     pod.api.token = "another"
     pod.sidecar.wait_for(lambda status: status["demotion"]["total"] == DEMOTION, "steps back", 60)
@@ -171,7 +171,7 @@ def test_a_dead_host_and_a_damaged_view(pod, lab):
     pod.wait_healthy()
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_node_without_the_rules_of_kube_proxy(pod):
     namespace = pod.host.namespace
     namespace.run("nft", "delete table ip kube-proxy")

@@ -35,6 +35,7 @@ def test_closed_entries_stay_and_capture_no_new_connection_and_stray_segments_re
     assert "delete @closing" not in nodes.rules("b")
 
 
+@pytest.mark.acceptance
 def test_a_pod_learns_of_a_small_mtu_after_both_sides_have_sent_their_fin(lab, nodes):
     far = behind_a_small_mtu(lab)
     scale(nodes, "b")
@@ -50,6 +51,7 @@ def test_a_pod_learns_of_a_small_mtu_after_both_sides_have_sent_their_fin(lab, n
             assert stream.read() == answer
 
 
+@pytest.mark.acceptance
 def test_lost_data_reaches_a_pod_that_has_half_closed(nodes):
     reused_ports.check_lost_endings(nodes)
 

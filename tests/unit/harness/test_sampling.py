@@ -5,7 +5,7 @@ from unittest.mock import Mock, call
 import pytest
 
 from lab.run_report import Row, left_out
-from lab.sampling import choose, count_left_out, in_ci, mark_the_rest_slow
+from lab.sampling import choose, count_left_out, in_ci, mark_repetitions_for_acceptance, mark_the_rest_slow
 
 
 @pytest.mark.parametrize("count, chosen", [(1, [0]), (3, [0, 4, 2]), (9, [0, 4, 2, 1, 3, 5])])
@@ -33,6 +33,16 @@ def test_the_scenarios_take_turns_with_their_kinds_and_keep_each_one():
     mark_the_rest_slow(cases)
     kept = [(case.function, case.callspec.id) for case in cases if not case.add_marker.called]
     assert kept == [("a", "Strict"), ("a", "IPv6"), ("b", "Compatible"), ("c", "0")]
+
+
+def test_ci_keeps_three_virtual_cases_of_a_test_and_each_of_its_kinds():
+    cases = [case("a", value, "virtual", slow=True) for value in (1, 2, 3, "IPv6", "IPv6-4")]
+    cases += [case("a", 5, "virtual"), case("a", 6, "virtual"), case("a", 7, "virtual", slow=True, sampled=True)]
+    cases += [case("b", value, "virtual") for value in range(5)]
+    cases += [case("c", value, "netns", slow=True) for value in range(5)]
+    mark_repetitions_for_acceptance(cases)
+    assert [case.callspec.id for case in cases if case.add_marker.called] == ["2", "3", "IPv6-4"]
+    cases[1].add_marker.assert_called_once_with(pytest.mark.acceptance)
 
 
 def test_the_report_says_what_the_quick_part_leaves_out():

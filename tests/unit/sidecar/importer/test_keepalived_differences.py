@@ -230,7 +230,7 @@ def test_an_error_names_the_limit_that_was_exceeded(limit):
         translate(TOO_MUCH[limit])
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_a_file_with_as_many_lines_as_allowed_is_translated():
     toml, report = convert("a", "".join(map(numbered, range(10_000))), host="a", read_files=lambda _: [])
     assert (toml.count("[[group]]"), report.left) == (10_000, set())
