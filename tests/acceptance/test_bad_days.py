@@ -204,6 +204,10 @@ def a_node_gets_a_new_address(site, targets):
     node = master_of(site, targets["plain"])
     node.change_address(f"10.77.0.{20 + node.number}")
     time.sleep(20)
+    # On a later day, an operator may start on this node. It needs a route back from the API server.
+    (pod, *_) = (one for one in site.api.list("v1/Pod", "default") if one["spec"]["nodeName"] == node.name)
+    site.plane.namespace.ip("neigh flush all")  # The entry of the old address would hide an outdated route.
+    site.plane.namespace.run("ping", "-c1", "-W5", pod["status"]["podIP"])
 
 
 def a_clock_is_wrong_by_an_hour(site, targets):

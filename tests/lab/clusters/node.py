@@ -208,6 +208,7 @@ class Node:
         self.address = self._addresses[0] = address
         for node in self.others:
             node.host.namespace.ip(f"route replace default via {GATEWAY}", *self._network.routes(node))
+        self._plane.namespace.ip(f"route replace {self.pods} via {address}")
         for program in ("kubelet", "kube-proxy"):
             self.stop_program(program)
             self.start_program(program)
