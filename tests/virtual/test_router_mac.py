@@ -45,6 +45,32 @@ def test_a_pair_that_has_the_virtual_mac_keeps_it_and_so_does_a_new_member(world
     assert a.group()["warnings"] == []
 
 
+def test_the_groups_of_one_status_share_the_search_for_router_advertisements(world, monkeypatch):
+    """The kernel lists all interfaces, so a search for each of many VLANs would take quadratic time."""
+
+    def routers(host, *extra):
+        return [
+            router(host, name=f"net{n}", vhid=n) | {"addresses": [f"10.77.0.10{n}", *(f"{one}{n}" for one in extra)]}
+            for n in (1, 2, 3)
+        ]
+
+    hosts = world.add_hosts(2)
+    for host in hosts:
+        host.kernel.sysctls["ipv6/conf/eth0/forwarding"] = 1
+    world.start_in_order(*(host.configure(*routers(host)) for host in hosts))
+    world.run(10)
+    for host in hosts:
+        host.reload(*routers(host, "fe80::1"))
+    world.run(4)
+    searches = []
+    monkeypatch.setattr(placement, "advertising_interfaces", lambda: searches.append(world.now) or set())
+    for count in 1, 2:
+        warnings = [" ".join(one["warnings"]) for one in hosts[0].status()["groups"]]
+        assert ["where no program sends router advertisements" in one for one in warnings] == [True] * 3
+        assert len(searches) == count
+        world.run(1)
+
+
 @pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     "incoming, strict_versions, warning",

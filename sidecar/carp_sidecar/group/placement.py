@@ -15,6 +15,7 @@ the same as after a fresh start.
 import asyncio
 import logging
 import math
+import operator
 from collections import deque
 from dataclasses import replace
 
@@ -525,7 +526,10 @@ class Placement:
         # The device of a backup is down, so only a master can tell.
         is_router = desired.is_router and group.engine.state is State.MASTER
         device = desired.device if is_router and has_link_local_address(config) else None
-        if device and device.index not in advertising_interfaces():
+        # The search reads all interfaces, so the groups share a result that is at most a tick old.
+        if device and device.index not in group.services.poll.read(
+            operator.call, advertising_interfaces
+        ):
             return (
                 f"the link-local address is on {device.name}, where no program sends router "
                 'advertisements; set mac_address = "Interface" if radvd should send from that '
