@@ -56,6 +56,7 @@ class Agent:
         self.name = name
         self.interfaces: list[Json] = [{"name": "eth0", "state": "Up", "addresses": list(addresses)}]
         self.public_key = f"public key of {name}"
+        self.version = "0.1.0"
         self.up = True
         """The sidecar runs."""
         self.reporting = True
@@ -139,7 +140,7 @@ class Agent:
         if self.carp_node is None or not self.reporting:
             return
         status: Json = {
-            "agent": {"version": "0.1.0", "publicKey": self.public_key},
+            "agent": {"version": self.version, "publicKey": self.public_key},
             "sidecar": {"running": self.up},
             "interfaces": self.interfaces,
             "groups": [self._group(name) for name in sorted(self.running)],
