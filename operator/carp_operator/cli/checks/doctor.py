@@ -98,6 +98,8 @@ def command(
         if address:
             raise
         return _check_static_pods(session)
+    # The checks of settings get a partial snapshot, so that they also run for a user who lacks a
+    # right that the status needs.
     snapshot = Snapshot(
         groups=tuple(groups.values()),
         nodes=cluster.nodes(),
@@ -105,8 +107,10 @@ def command(
         services=tuple(cluster.services()),
     )
     of_status = _findings_of_status(session)
+    # The word of these findings is their subject, so this has the groups whose outage is printed.
     explained = {finding.word for finding in of_status if finding.level is Level.DOWN}
     answered, unanswered = (0, []) if no_connect else _check_services(cluster, snapshot, explained)
+    # The status and the checks can find the same fault, such as that of a Service's egress.
     findings = dict.fromkeys(
         [
             *of_status,

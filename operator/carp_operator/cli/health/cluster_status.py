@@ -129,7 +129,8 @@ class ClusterStatus:
 
         An example is ``node-1 is down for 23s; both groups have a master``.
         """
-        # Beside working groups, a Service that kubecarp was never meant to serve is only a note.
+        # Beside working groups, a Service without a pool comes last, because kubecarp may not be
+        # meant to serve it.
         relevant = _failing(self.service_findings) if self.groups else self.service_findings
         waiting = sorted(self.without_address.intersection(relevant))
         faults = [
@@ -140,6 +141,8 @@ class ClusterStatus:
         causes = list(self._describe_causes())
         if not self.groups:
             return "; ".join([*faults, "no CarpGroups", *causes])
+        without_pool = sorted(self.without_address.intersection(self.service_findings) - {*waiting})
+        causes += _statement(without_pool, "Service", "{} has no address", "{} have no address")
         if not (faults or causes):
             findings = (one for found in self.node_findings.values() for one in found)
             has_risk = any(one.is_risk for one in findings)
@@ -156,7 +159,12 @@ class ClusterStatus:
             yield from _statement(names, "node", f"{{}} is {state}{duration}", f"{{}} are {state}")
 
     def _describe_causes(self) -> Iterator[str]:
-        """Yield a headline phrase for each fault other than unserved addresses and lost nodes."""
+        """Yield a headline phrase for each fault other than unserved addresses and lost nodes.
+
+        Likely causes come before their effects. A node, group or Service that the beginning of the
+        headline names is not named again. The phrases at the end are about notes, which fail no
+        check, but beside which "all is well" would be untrue.
+        """
         if self.control_plane_findings:
             yield "kubecarp does not serve the API's address"
         if _failing(self.pod_findings):

@@ -19,7 +19,7 @@ from carp_operator.api.reasons import (
     Note,
     Reason,
 )
-from carp_operator.cli.model.preference import candidates, preferred_to
+from carp_operator.cli.model.preference import candidates, is_movable, preferred_to
 from carp_operator.cli.model.snapshot import GroupSnapshot, MemberSnapshot, Snapshot
 from carp_operator.cli.text import age, listed
 from carp_operator.groups.doubts import MEMBER_MESSAGES, MEMBER_REASONS, Doubt, Effect
@@ -164,6 +164,11 @@ def _group_findings(
     drained: Collection[str],
     now: float,
 ) -> Iterable[Finding]:
+    """Yield the findings of one group, whose dead members are already marked as not ready.
+
+    The conditions show only what the operator knew when it last wrote them. So this adds what they
+    can lack: a newer master, a spec that it has not seen, and members that have died since.
+    """
     if newer_master and now - (parse_time(newer_master.since) or 0.0) >= _STATUS_LAG_S:
         yield Finding(
             Level.LOOK, Note.OPERATOR_LATE, _newer_master_message(group, newer_master, now)
@@ -202,18 +207,25 @@ def _group_findings(
         message = f"{cause}, so its addresses are probably offline; {group.master} had them last"
         findings.append(Finding(Level.DOWN, Reason.NO_READY_NODE, message))
     if not newer_master:
-        findings += _preference_findings(group)
+        findings += _preference_findings(group, snapshot)
     yield from sorted(findings, key=lambda finding: -finding.level)
 
 
-def _preference_findings(group: GroupSnapshot) -> Iterable[Finding]:
-    """Yield a note if a more preferred member could serve, and will not take over by itself."""
-    if group.preempts or not preferred_to(group, group.master) & candidates(group):
+def _preference_findings(group: GroupSnapshot, snapshot: Snapshot) -> Iterable[Finding]:
+    """Yield a note if a command would move the group to a more preferred member."""
+    targets = preferred_to(group, group.master)
+    if group.preempts or not targets:
         return
-    if group.mode is Mode.STRICT:
+    # A sync group moves only as a whole, so each of its groups has to accept the target.
+    followers = (one for one in snapshot.groups if one.sync_group == group.sync_group)
+    unit = [group, *followers] if group.sync_group else [group]
+    targets = targets.intersection(*map(candidates, unit))
+    if targets and is_movable(unit):
         command = f"balance carppool/{group.pool}" if group.pool else f"balance {group.name}"
-    else:
+    elif group.mode is Mode.COMPATIBLE and group.successor in targets:
         command = f"handover {group.name}"  # balance leaves such a group alone.
+    else:
+        return
     message = f"a more preferred node could serve it; `kubectl carp {command}` moves it there"
     yield Finding(Level.NOTE, Note.NOT_PREFERRED, message)
 

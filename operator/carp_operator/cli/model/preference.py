@@ -1,6 +1,9 @@
 """Compares the members of a group by its ``preferredNodes`` and its priorities. No IO."""
 
+from collections.abc import Sequence
+
 from carp_operator.api.group_status import FALLBACK_TIER
+from carp_protocol.settings.config import Mode
 
 from .snapshot import GroupSnapshot, MemberSnapshot
 
@@ -22,6 +25,17 @@ def preferred_to(group: GroupSnapshot, node: str) -> set[str]:
     """Return the members that the group prefers to this one."""
     tiers = _tiers(group)
     return {other for other in tiers if node in tiers and tiers[other] < tiers[node]}
+
+
+def is_movable(unit: Sequence[GroupSnapshot]) -> bool:
+    """Return whether one handover can move all these groups to a chosen node permanently."""
+    master = unit[0].master
+    # In Compatible mode (classic CARP) a handover cannot name its successor. A group with
+    # preemption would move back to its member with the highest priority.
+    return bool(master) and all(
+        group.master == master and group.mode is Mode.STRICT and not group.preempts
+        for group in unit
+    )
 
 
 def _tiers(group: GroupSnapshot) -> dict[str, int]:

@@ -16,7 +16,7 @@ from carp_operator.cli.access.session import DONE, Session, cluster_options, wai
 from carp_operator.cli.arguments import complete_groups
 from carp_operator.cli.health.group_findings import exclude_dead_members
 from carp_operator.cli.lookup import GROUP_HELP, UnknownName, find_pool, groups_for
-from carp_operator.cli.model.preference import candidates, preferred_to
+from carp_operator.cli.model.preference import candidates, is_movable, preferred_to
 from carp_operator.cli.model.snapshot import GroupSnapshot
 from carp_operator.cli.show.views import addresses
 from carp_operator.cli.terminal import Screen, compact_table
@@ -140,11 +140,12 @@ def plan_moves(groups: Iterable[GroupSnapshot], only: Collection[str] | None = N
     units = {
         unit[0].name: unit
         for unit in _units(groups)
-        if _is_movable(unit) and (only is None or any(group.name in only for group in unit))
+        if is_movable(unit) and (only is None or any(group.name in only for group in unit))
     }
     masters = {name: unit[0].master for name, unit in units.items()}
     load = Counter(group.master for group in groups)
-    while steps := _useful_steps(units, masters, load):
+    targets = {name: set.intersection(*map(candidates, unit)) for name, unit in units.items()}
+    while steps := _useful_steps(units, targets, masters, load):
         step = max(steps)
         size = len(units[step.unit])
         load[masters[step.unit]] -= size
@@ -207,25 +208,17 @@ def _units(groups: Iterable[GroupSnapshot]) -> list[list[GroupSnapshot]]:
     return [[group] for group in alone] + list(by_sync_group.values())
 
 
-def _is_movable(unit: Sequence[GroupSnapshot]) -> bool:
-    """Return whether one handover can move all these groups to a chosen node permanently."""
-    master = unit[0].master
-    # In Compatible mode (classic CARP) a handover cannot name its successor. A group with
-    # preemption would move back to its member with the highest priority.
-    return bool(master) and all(
-        group.master == master and group.mode is Mode.STRICT and not group.preempts
-        for group in unit
-    )
-
-
 def _useful_steps(
-    units: Mapping[str, Sequence[GroupSnapshot]], masters: Mapping[str, str], load: Counter[str]
+    units: Mapping[str, Sequence[GroupSnapshot]],
+    targets: Mapping[str, set[str]],
+    masters: Mapping[str, str],
+    load: Counter[str],
 ) -> list[_Step]:
     """Return the steps that improve the balance, or lead to a preferred node."""
     steps = []
     for name, unit in units.items():
         preferred = {node for group in unit for node in preferred_to(group, masters[name])}
-        for node in set.intersection(*map(candidates, unit)):
+        for node in targets[name]:
             gain = load[masters[name]] - (load[node] + len(unit))
             # With a gain of 0, the two nodes would only swap their loads.
             if gain > 0 or node in preferred:

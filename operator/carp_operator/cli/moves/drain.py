@@ -107,7 +107,7 @@ def command(
     """Run ``kubectl carp drain``, and return the exit code."""
     if not (simulated or wait or move):
         raise click.UsageError(
-            "this only shows what would happen: add --simulate or --wait. "
+            "this only prepares for a drain: add --simulate, --wait or --move. "
             f"To drain the node use `kubectl drain {shell_quote(node)}`"
         )
     snapshot = session.cluster.snapshot()

@@ -103,6 +103,7 @@ def test_an_address_away_from_its_preferred_node_gets_a_note():
     [
         ({}, {"node_b": FIRST}, "balance web"),
         ({"authentication": {"mode": "Compatible"}}, {"node_b": FIRST}, "handover web"),
+        ({"authentication": {"mode": "Compatible"}}, {"node_c": FIRST}, ""),
         ({"preemption": {"enabled": True}}, {"node_b": FIRST}, ""),
         ({}, {"node_a": FIRST, "node_b": FIRST}, ""),
         ({}, {"node_b": FIRST | {"fitness": "Failing"}}, ""),
@@ -112,6 +113,24 @@ def test_an_address_away_from_its_preferred_node_gets_a_note():
 def test_the_note_appears_only_if_a_command_would_help(spec, changes, command):
     text = words(healthy(preferring("web", "node-a", spec, **changes)), "status")
     assert ("NotPreferred" in text, f"`kubectl carp {command}`" in text) == (bool(command), bool(command))
+
+
+@pytest.mark.parametrize(
+    "spec, changes, moves",
+    [
+        ({}, {}, True),
+        ({}, {"node_b": {"fitness": "Failing"}}, False),
+        ({"preferredNodes": [FAST]}, {"node_a": FIRST}, False),
+        ({"preemption": {"enabled": True}}, {}, False),
+        ({"authentication": {"mode": "Compatible"}}, {}, False),
+    ],
+)
+def test_the_note_agrees_with_balance_in_a_sync_group(spec, changes, moves):
+    together = {"syncGroup": "edge"}
+    other = group("mail", *members(**changes), spec=together | spec)
+    api = healthy(preferring("web", "node-a", together, node_b=FIRST), other)
+    assert ("node-b" in words(api, "balance", "--dry-run", "web")) == moves
+    assert ("NotPreferred" in words(api, "status", "web")) == moves
 
 
 def test_describe_says_which_nodes_match_the_preference_of_a_pool():

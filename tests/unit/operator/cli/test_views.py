@@ -14,6 +14,7 @@ from carp_operator.cli.model.snapshot import read_group_snapshot
 from carp_operator.cli.show.detail import capture_command
 from carp_operator.groups.successor import successor
 from carp_protocol.settings.config import Dialect, Mode
+from unit.operator.cli.samples import healthy
 from unit.operator.fake_cluster import (
     NODES,
     FakeApi,
@@ -251,6 +252,9 @@ def test_a_service_without_a_pool_is_explained():
     assert "default/shop" in said
     assert "there is no CarpPool to give it an address" in " ".join(said.split())
     assert code == 0, "another load balancer may be about to serve it"
+    code, said, _ = run(healthy(pending), "status", "--check")
+    assert (code, said.splitlines()[0]) == (0, "intranet has a master; default/shop has no address")
+    assert run(healthy(pending), "status", "intranet")[1].startswith("intranet has a master; all is well")
 
 
 def test_describe_a_group_that_never_ran() -> None:
@@ -431,6 +435,7 @@ def test_drain_refuses_an_unknown_node_and_wrong_usage() -> None:
     code, _, err = run(api, "drain", "node-a")
     assert code == 2
     assert "To drain the node use `kubectl drain node-a`" in err
+    assert "add --simulate, --wait or --move" in err
 
 
 def test_successor_goes_by_what_members_say_in_their_mode() -> None:
