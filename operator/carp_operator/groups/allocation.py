@@ -162,7 +162,7 @@ def _describe_conflict(address: str, group: CarpGroup, owner: CarpGroup) -> str:
     service = owner.services[0] if len(owner.services) == 1 else "SERVICE"
     return (
         f"{fault}, which serves it for a Service; choose another address, or remove it from "
-        f"CarpPool {owner.made.pool} and run `kubectl carp reassign {service}`"
+        f"CarpPool {owner.made.pool}, and run `kubectl carp reassign {service}`"
     )
 
 

@@ -289,7 +289,8 @@ def test_a_user_who_may_not_list_namespaces_sees_the_service_in_each_pool_that_i
 
 def test_a_group_with_the_address_of_a_service_is_not_told_to_edit_a_generated_group():
     text = shown(cluster_with("group_with_the_address_of_a_service"), "status")
-    assert "choose another address, or remove it from CarpPool lan and run `kubectl carp reassign default/web`" in text
+    assert "choose another address, or remove it from CarpPool lan, and run `kubectl carp reassign default/web`" in text
+    assert "CarpPool lan " not in text, "the plugin of 0.10.0 would take that for a fault of the pool"
 
 
 def test_describe_gives_one_count_of_members_after_a_death():
