@@ -27,6 +27,7 @@ MESSAGES = [
     *(Message(Kind.HOME, records=RECORDS, home=home) for home in (MASTER, AWAY, bytes(range(16)))),
     Message(Kind.RIVAL, records=[], home=bytes(range(4))),
     *(Message(kind) for kind in (Kind.ASK, Kind.BEGIN, Kind.LEFT)),
+    Message(Kind.CLAIM, records=RECORDS, home=bytes(range(4)), age_ms=70_000),
 ]
 
 

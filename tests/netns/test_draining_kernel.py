@@ -90,6 +90,7 @@ SERVING = """
 table %(ip)s t {
   set served { type %(type)s; elements = { %(vip)s }; }
   set probed { type %(type)s; size 65536; flags dynamic,timeout; }
+  set ending { type %(type)s . inet_service . %(type)s . inet_service; size 65536; flags dynamic,timeout; }
   chain received {
     %(ttl)s 9-31 fib saddr type local goto unknown
     %(ttl)s 9-31 ct label 119 goto unknown
@@ -102,6 +103,8 @@ table %(ip)s t {
     fib daddr type local accept
     ct state new ct label set 119
     ct state invalid,new accept
+    %(ttl)s 9-31 meta l4proto tcp ct expiration <= 2m \\
+      update @ending { %(ip)s saddr . tcp sport . %(ip)s daddr . tcp dport timeout 1s }
     %(ttl)s 9-31 meta mark set 0x40000070 accept
     ct label 119 accept
     ct status confirmed meta l4proto tcp meta mark set 0x40000070
@@ -109,6 +112,10 @@ table %(ip)s t {
   chain delivered {
     type filter hook input priority -320
     tcp sport 9112 tcp dport 9 %(ttl)s < 6 update @probed { %(ip)s daddr timeout 700ms } drop
+  }
+  chain resets {
+    type filter hook postrouting priority 290
+    tcp flags rst tcp flags & ack == 0 %(ip)s daddr . tcp dport . %(ip)s saddr . tcp sport @ending drop
   }
 }
 """

@@ -1,7 +1,6 @@
 """Draining with policy routing, with reused ports, and in sequences of moves."""
 
 import itertools
-import select
 import socket
 import struct
 import time
@@ -158,6 +157,9 @@ class Pool:
         self._ends = list(zip(itertools.count(FIRST_PORT), addresses * each))
         self._connections = []
 
+    def __len__(self):
+        return len(self._ends)
+
     def open(self):
         self._connections = [self._clients.enter_context(self._namespace.call(_connect, *one)) for one in self._ends]
         return self.servers()
@@ -180,9 +182,6 @@ class Pool:
         """Send a request on each connection, so that its packets arrive in the moment of a move."""
         for connection in self._connections:
             connection.send(b"?")
-
-    def has_answer(self, within_s):
-        return bool(select.select(self._connections, [], [], within_s)[0])
 
     def read_answers(self):
         return {chr(byte).lower() for connection in self._connections for byte in connection.recv(999)}
@@ -256,34 +255,50 @@ def test_a_restarted_master_forgets_its_connections_before_the_move_back(lab, cl
     assert pool.servers() == {"b"}
 
 
-@pytest.mark.acceptance
+@pytest.mark.parametrize("way", in_ci(["back", "on", "on and back"], "back"))
 @pytest.mark.parametrize("former_master", ["restarts", "drains"])
-def test_an_entry_whose_end_its_host_has_missed_blocks_a_reused_port_until_it_is_deleted(lab, clients, former_master):
-    """This is a limit that docs/reference/connections.md names: the entry looks like that of a silent client."""
-    a, b = start(lab, **PATIENT)
-    pool = Pool(clients, lab, 1, PUBLISHED)
+def test_a_connection_whose_end_its_host_has_missed_does_not_block_a_reused_port(lab, clients, former_master, way):
+    a, b, c = start(lab, 3, **PATIENT)
+    pool = Pool(clients, lab, 1, PUBLISHED if former_master == "restarts" else ADDRESSES)
     assert pool.open() == {"a"}
-    wait_copied(b, 2)
+    wait_copied(b, len(pool))
     if former_master == "restarts":
         a.stop()
         wait_master(b)
         pool.close("reset")
         a.start()
     else:
-        hand_over(a, b)
-        wait_draining(a, "Draining", connections=2)
+        move(a, b)
+        wait_draining(a, "Draining", connections=len(pool))
         pool.close("drop")
     assert pool.open() == {"b"}
-    wait_copied(a, 2)
-    hand_over(b, a)
-    for family in "ip", "ip6":
-        wait_in_ruleset(a.host, f"{family} daddr @passed")
-    time.sleep(2)  # The new master deletes the entries that it knows to be stale.
-    pool.keep_asking()
-    assert not pool.has_answer(within_s=1)
-    for family, address in zip(("ipv4", "ipv6"), PUBLISHED, strict=True):
-        a.host.namespace.run("conntrack", "-D", "-f", family, "-p", "tcp", "-d", address)
-    assert pool.read_answers() == {"b"}
+    wait_copied(a, len(pool))
+    for master, successor in itertools.pairwise({"back": [b, a], "on": [b, c], "on and back": [b, c, a]}[way]):
+        move(master, successor)
+        assert pool.servers() == {"b"}
+    time.sleep(1.5)  # The hold is over.
+    assert pool.servers() == {"b"}
+    wait_draining(b, "Draining", connections=len(pool), reset=0)
+
+
+@pytest.mark.parametrize("how", in_ci(["close", "reset"], "reset"))
+def test_a_connection_that_has_just_ended_on_a_third_host_does_not_reset_a_reused_port(lab, clients, how):
+    a, b, c = start(lab, 3, **PATIENT)
+    lasting = connect(clients)
+    pool = Pool(clients, lab, 10)
+    pool.open()
+    move(a, b)
+    wait_draining(a, "Draining", connections=44)
+    pool.close(how)
+    assert pool.open() == {"b"}
+    b.request("handover", group="web", to=c.host.address())
+    ends_at = time.monotonic() + 0.5
+    while time.monotonic() < ends_at:
+        pool.keep_asking()
+        time.sleep(0.005)
+    wait_master(c)
+    time.sleep(3)
+    assert (pool.read_answers(), pool.servers(), answers(lasting)) == ({"b"}, {"b"}, "aaAA")
 
 
 def test_a_master_that_restarts_and_preempts_keeps_the_silent_clients_of_its_containers(lab, servers, clients):

@@ -25,6 +25,8 @@ _RANK_SIZE = 11
 _KEY_SIZES = (12, 36)
 _ADDRESS_SIZES = (4, 16)
 _NUMBERS_SIZE = 8
+_AGE_SIZE = 4
+_MAX_AGE_MS = 256**_AGE_SIZE - 1
 _IS_CLOSED = 0x80
 _LONGEST_TEXT = 200
 
@@ -62,6 +64,8 @@ class Kind(IntEnum):
     """Pass the packets of unknown connections to this address, for as long as I repeat this."""
     DRAINED = 10
     """Stop passing packets to this address."""
+    CLAIM = 11
+    """I drain these connections at this address, and stepped down this long ago."""
 
     # From a master.
     BEGIN = 16
@@ -90,7 +94,7 @@ class Kind(IntEnum):
     """I am closing the sockets of these connections, so wake their clients."""
 
 
-_WITH_HOME = (Kind.RIVAL, Kind.HOME, Kind.DRAIN, Kind.DRAINED, Kind.PASSING)
+_WITH_HOME = (Kind.RIVAL, Kind.HOME, Kind.DRAIN, Kind.DRAINED, Kind.PASSING, Kind.CLAIM)
 _WITH_RECORDS = (Kind.RESET, Kind.HELD, Kind.RECORDS, Kind.OUTGOING, Kind.DEAD)
 
 
@@ -104,6 +108,7 @@ class Message(NamedTuple):
     addresses: frozenset[bytes] = frozenset()
     text: str = ""
     home: bytes = MASTER
+    age_ms: int = 0
 
 
 class Header(NamedTuple):
@@ -155,6 +160,8 @@ def encode_refusal(channel: int, vhid: int) -> bytes:
 def encode(message: Message) -> bytes:
     """Encode a message, without encrypting it."""
     parts = [bytes([message.kind]), message.rank, message.text.encode()[:_LONGEST_TEXT]]
+    if message.kind is Kind.CLAIM:
+        parts.append(min(message.age_ms, _MAX_AGE_MS).to_bytes(_AGE_SIZE))
     if message.kind in _WITH_HOME:
         parts.append(bytes([len(message.home)]) + message.home)
     parts += [bytes([len(address)]) + address for address in sorted(message.addresses)]
@@ -179,6 +186,9 @@ def parse_message_untrusted(plain: bytes) -> Message | None:
     body = plain[1:]
     if kind in _WITH_RECORDS:
         return Message(kind, records=_parse_records_untrusted(body))
+    if kind is Kind.CLAIM:
+        claim = _parse_home_untrusted(kind, body[_AGE_SIZE:])
+        return claim._replace(age_ms=int.from_bytes(body[:_AGE_SIZE]))
     if kind in _WITH_HOME:
         return _parse_home_untrusted(kind, body)
     if kind is Kind.SUBSCRIBE:

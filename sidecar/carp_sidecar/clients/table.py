@@ -228,6 +228,7 @@ class Table:
         removed = {key: self.numbers(key) for key in keys if key in self}
         for key in removed:
             self._apply(key, CLOSED, self.own)
+            self._arrived.pop(key, None)
         return removed
 
     def take_reset(self) -> list[Record]:

@@ -20,7 +20,8 @@ packet filter all end in a reset of the clients, within ``reset_after``.
 
 A former master also gives up when a health check says that it cannot serve, unless its server has
 only closed its listener. Because conntrack decides which host serves a packet, each host deletes
-the entries that have outlived their connections (``stale``).
+the entries that have outlived their connections (``stale``). If a host has missed the end of a
+connection and the client has reused its port, the master finds the duplicate (``claims``).
 
 The election does not depend on any of this. A new master only delays its resets for a second, so
 that the requests can arrive (``group/hold_keeper.py``).

@@ -1,7 +1,8 @@
 """Runs one draining on a former master: its connections of one address family, until they end.
 
-Four loops run side by side. One repeats the request to the master and the probe, one counts the
-connections, one deletes stale conntrack entries, and one watches the role and the health checks.
+Five loops run side by side. One repeats the request to the master and the probe, one counts the
+connections, one reports them to each new master, one deletes stale conntrack entries, and one
+watches the role and the health checks.
 """
 
 import asyncio
@@ -15,6 +16,7 @@ from typing import NamedTuple
 from carp_common.kernel.conntrack import Connection
 from carp_common.times import format_duration
 from carp_protocol.settings.caveats import drains
+from carp_sidecar.clients.connection import Channel
 from carp_sidecar.clients.draining import stale
 from carp_sidecar.clients.draining.census import Census, Connections
 from carp_sidecar.clients.draining.entries import Cleanup
@@ -23,9 +25,9 @@ from carp_sidecar.clients.draining.prober import Probe, Prober
 from carp_sidecar.clients.draining.state import Served
 from carp_sidecar.clients.draining.timing import REPEAT_S, patience_s
 from carp_sidecar.clients.member import Member
-from carp_sidecar.clients.stream import Kind, Message
-from carp_sidecar.clients.table import MAX_CONNECTIONS, client_of, server_of
-from carp_sidecar.clients.tasks import select, take_turn
+from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
+from carp_sidecar.clients.table import CLOSED, MAX_CONNECTIONS, client_of, server_of
+from carp_sidecar.clients.tasks import in_batches, select, take_turn
 
 _HANDSHAKE_S = 1.0
 """How long after the move a handshake may still complete.
@@ -37,6 +39,9 @@ _RULES_LIMIT_S = 0.2
 _PAUSE_S = 0.2
 """If a round of probes ends this much too late, this host has been paused."""
 _MAX_TESTED_LISTENERS = 16
+_ENDED_BY_MASTER = (
+    "the master reset them, as it does if their client runs on it, or has used their port again"
+)
 
 
 class Shared(NamedTuple):
@@ -65,6 +70,8 @@ class Drain:
         self.ends_at = member.now() + member.config.drain_for_s
         self.keys: list[bytes] | None = None
         """The keys of the remaining connections. None until they have been counted."""
+        self.sockets: dict[bytes, bytes] = {}
+        """The handles of the remaining sockets, by their keys."""
         self.reset = 0
         """How many connections could not be finished."""
         self.reason = ""
@@ -80,6 +87,9 @@ class Drain:
         """The connections to containers that the last census has found open."""
         self._ended: set[bytes] = set()
         """The connections that the master has reset since the last scan of the kernel began."""
+        self._claims_on: tuple[Channel, bytes] | None = None
+        """The channel that has to get the claims, and the address of its master."""
+        self._may_claim = asyncio.Event()
         self._began_at = member.now()
         self._answered_at = -math.inf
         self._probed_at = self._began_at
@@ -104,6 +114,12 @@ class Drain:
         self._answered_at = self._member.now()
         self._served = self._served._replace(master=master)
 
+    def claim_on(self, channel: Channel) -> None:
+        """Have the connections claimed on the master's channel (``claims.py``), once for each."""
+        if self._claims_on != (channel, self._served.master):
+            self._claims_on = channel, self._served.master
+            self._may_claim.set()
+
     def note_ended(self, keys: Iterable[bytes]) -> None:
         """Note that the master has reset these connections."""
         if len(self._ended) < MAX_CONNECTIONS:
@@ -120,6 +136,7 @@ class Drain:
         """
         counting = self._member.lasting_tasks.create(self._count())
         cleaning = self._member.lasting_tasks.create(self._delete_ended_entries())
+        claiming = self._member.lasting_tasks.create(self._claim())
         try:
             self._shared.kernel.set(self, self._served)
             await self._shared.kernel.settle(_RULES_LIMIT_S)
@@ -132,6 +149,7 @@ class Drain:
         finally:
             counting.cancel()
             cleaning.cancel()
+            claiming.cancel()
             self._shared.kernel.set(self, None)
 
     async def _serve(self) -> str:
@@ -249,12 +267,31 @@ class Drain:
             is_first = False
             if not found:
                 continue
+            if self.keys is None:
+                self._may_claim.set()
             self.keys = [*found.sockets, *found.translated]
+            self.sockets = found.sockets
             self._counted = found.translated
             self._is_empty = is_complete and not self.keys
             if ended:
-                reason = "the master reset them, as it does if their client runs on it"
-                await self._close(await _only(found, ended), reason)
+                await self._close(await _only(found, ended), _ENDED_BY_MASTER)
+
+    async def _claim(self) -> None:
+        """Send the claims whenever there is a new master, but only after the first census.
+
+        Outgoing connections are left out, because this host can open one after a later master has.
+        """
+        while True:
+            await self._may_claim.wait()
+            self._may_claim.clear()
+            if not self._claims_on:
+                continue
+            channel, _ = self._claims_on
+            async for batch in in_batches(self.keys or (), MAX_RECORDS):
+                records = [(key, CLOSED) for key in batch if self._is_listed(key)]
+                age_ms = round(1000 * (self._member.now() - self._began_at))
+                channel.send(Message(Kind.CLAIM, records, home=self._own, age_ms=age_ms))
+                await channel.connection.drain()
 
     async def _delete_ended_entries(self) -> None:
         """Periodically delete the conntrack entries of connections that have ended (``stale.py``).

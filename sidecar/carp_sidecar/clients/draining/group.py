@@ -6,6 +6,7 @@ It reacts when this host becomes master or steps down, and to the messages of ot
 import asyncio
 import logging
 import math
+from collections import ChainMap
 from collections.abc import Callable, Collection, Sequence
 from ipaddress import ip_address
 
@@ -13,7 +14,9 @@ from carp_common.kernel.conntrack import Connection
 from carp_common.logs import log_event
 from carp_common.status.sidecar import DrainingState, DrainingStatus
 from carp_protocol.settings.caveats import drains
+from carp_sidecar.clients.connection import Channel
 from carp_sidecar.clients.draining import stale
+from carp_sidecar.clients.draining.claims import Kept
 from carp_sidecar.clients.draining.drain import Drain, Shared
 from carp_sidecar.clients.draining.entries import Cleanup
 from carp_sidecar.clients.draining.passing import Passing
@@ -21,9 +24,9 @@ from carp_sidecar.clients.draining.rules import MAX_FORMER_MASTERS
 from carp_sidecar.clients.draining.state import Passed, Tracked
 from carp_sidecar.clients.draining.timing import patience_s
 from carp_sidecar.clients.member import Drainer, Member, Role
-from carp_sidecar.clients.stream import Kind, Message
+from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.table import CLOSED, server_of
-from carp_sidecar.clients.tasks import select, take_turn
+from carp_sidecar.clients.tasks import in_batches, select, take_turn
 from carp_sidecar.clients.upstream import Upstream
 
 _log = logging.getLogger("carp_sidecar.clients")
@@ -60,11 +63,8 @@ class GroupDrainer(Drainer):
         self._undrained = 0
         """How many connections the latest move has reset because they could not drain."""
         self._undrained_reason = ""
-        self._kept: set[bytes] | None = None
-        """The connections of the last time as master that this host may still have.
-
-        None means any connection, because the daemon has just started and its containers live on.
-        """
+        self._kept = Kept(None)
+        self._giving_up: asyncio.Task[None] | None = None
 
     def configure(self) -> None:
         for size in _ADDRESS_SIZES:
@@ -86,7 +86,8 @@ class GroupDrainer(Drainer):
     def take_over(self) -> None:
         counts = [drain.keys for drain in self._running]
         if counts and None not in counts:
-            self._kept = {key for keys in counts for key in keys or ()}
+            sockets = ChainMap(*(drain.sockets for drain in self._running))
+            self._kept = Kept((key for keys in counts for key in keys or ()), sockets)
         for task in self._running.values():
             task.cancel()
         self._running = {}
@@ -105,7 +106,7 @@ class GroupDrainer(Drainer):
         self._passings = {}
         if not drains(member.config):
             return
-        self._kept = set(member.table.all_keys())
+        self._kept = Kept(member.table.all_keys())
         reason = role.must_not_drain or self._why_not_begin(role)
         if reason or not is_planned:
             self._undrained = len(member.table)
@@ -126,7 +127,7 @@ class GroupDrainer(Drainer):
         if not (lost and drains(self._member.config)):
             return
         if not self._running:
-            self._kept = set()
+            self._kept = Kept(())
         await self._shared.census.clean_up(Cleanup(lost, lambda *_: stale.Action.DELETE_IF_SERVED))
 
     def note_aborted(self, keys: Sequence[bytes]) -> None:
@@ -146,6 +147,10 @@ class GroupDrainer(Drainer):
                 passing.end_within(0)
             case Kind.PASSING if drain := self._drains.get(len(message.home)):
                 drain.answered(message.home)
+                if channel := self._channel_to_master():
+                    drain.claim_on(channel)
+            case Kind.CLAIM if passing := self._passings.get(message.home):
+                self._settle_claims(passing, message)
             case Kind.RESET:
                 for running in self._running:
                     running.note_ended(key for key, _ in message.records)
@@ -220,6 +225,11 @@ class GroupDrainer(Drainer):
         elif successor := self._member.audience.successor:
             successor.channel.send(message)
 
+    def _channel_to_master(self) -> Channel | None:
+        """Return the channel of the subscription, once the master has sent its first message."""
+        subscription = self._upstream.subscription
+        return subscription.channel if subscription and self._upstream.copy_status else None
+
     def _pass_to(self, former_master: bytes, reply: Callable[[Message], None]) -> None:
         self._passings = {host: one for host, one in self._passings.items() if not one.is_over}
         if passing := self._passings.get(former_master) or self._begin_passing(former_master):
@@ -241,6 +251,30 @@ class GroupDrainer(Drainer):
         member.tasks.start(self._forget_as_master(addresses))
         return passing
 
+    def _settle_claims(self, passing: Passing, message: Message) -> None:
+        """End the older connections that have the same keys as these claimed ones."""
+        keys = {key for key, _ in message.records}
+        passing.claim.add(keys, self._member.now() - message.age_ms / 1000)
+        for other in self._passings.values():
+            if other is not passing and (shared := keys & other.claim.keys):
+                older = min(passing, other, key=lambda one: one.claim.stepped_down_at)
+                older.send(Message(Kind.RESET, [(key, CLOSED) for key in shared]))
+        self._kept.give_up(keys)
+        is_running = self._giving_up and not self._giving_up.done()
+        if self._kept.needs_cleanup and not is_running:
+            self._giving_up = self._member.tasks.create(self._give_up_claimed())
+
+    async def _give_up_claimed(self) -> None:
+        """Close this master's sockets and delete its entries that a former master has claimed."""
+        member = self._member
+        while self._kept.needs_cleanup:
+            async for batch in in_batches(self._kept.take_dead_sockets(), MAX_RECORDS):
+                # If the list had them, their resets would end the former master's connections too.
+                member.table.remove([key for key, _ in batch])
+                await member.close_sockets(batch)
+            passed = [passing.passed for passing in self._passings.values()]
+            await self._forget_as_master({address for one in passed for address in one.addresses})
+
     async def _forget_as_master(self, addresses: Collection[bytes]) -> None:
         """As the new master, delete the stale conntrack entries at these virtual IPs.
 
@@ -250,8 +284,7 @@ class GroupDrainer(Drainer):
 
         def decide(key: bytes, entry: Connection) -> stale.Action:
             is_inherited = table.was_inherited(key)
-            is_kept = self._kept is None or key in self._kept
-            return stale.on_master(entry, is_inherited=is_inherited, is_kept=is_kept)
+            return stale.on_master(entry, is_inherited=is_inherited, is_kept=key in self._kept)
 
         await take_turn()
         await self._kernel.settle()

@@ -28,6 +28,7 @@ from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities, ttls
 from carp_common.kernel.segments import Segment
 from carp_sidecar.clients.draining.state import Desired, Passed, Served
+from carp_sidecar.fencing.hold_rules import is_bare_reset
 
 MAX_FORMER_MASTERS = len(ttls.DRAINING_TURNS)
 _PROBE_PORTS = 9112, 9
@@ -40,6 +41,8 @@ _TAG_BYTES = 4
 _NEWER = 119
 """The conntrack label of a connection that another host serves, although this one has an entry."""
 _ACCEPTED_S = 10
+_ENDING_S = 1
+"""How long a former master drops the resets that answer a packet of a closing connection."""
 _CLOSED_S = 120
 """How long conntrack keeps the entry of a connection that is ending or has ended."""
 
@@ -89,6 +92,7 @@ def build(table: nft.Table, desired: Sequence[Desired], copier: ip.Copier) -> It
     if served:
         yield from _send_back(table, version, served, copier)
         yield from _deliver_known(table, version, served)
+        yield from _drop_late_resets(table, version)
 
 
 def _select_unknown(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
@@ -243,7 +247,9 @@ def _deliver_known(
     """
     addresses = [address for one in served for address in one.addresses]
     yield from _fill(table, "served", version.address, addresses)
-    yield table.set(PROBED, version.address, flags=nft.TIMEOUT | nft.DYNAMIC, size=1 << 16)
+    flags = nft.TIMEOUT | nft.DYNAMIC
+    yield table.set(PROBED, version.address, flags=flags, size=1 << 16)
+    yield table.set("ending", version.connection_type, flags=flags, size=1 << 16)
     yield table.base_chain("known", nft.PRE_ROUTING, priorities.REPLY_MARKS)
     is_returned_probe = _IS_PROBE + version.has_ttl(ttls.DRAINING_PROBE_END, ip.LESS)
     # nft: ip daddr != @served accept
@@ -257,6 +263,10 @@ def _deliver_known(
     yield table.rule("known", ip.is_new(), ip.add_label(_NEWER))
     # nft: ct state invalid,new accept
     yield table.rule("known", ip.is_new_or_invalid(), ip.ACCEPT)
+    is_ending = _is_passed(version) + _IS_TCP + ip.expires_in(_CLOSED_S, ip.AT_MOST)
+    # nft: ip ttl 9-31 ct expiration <= 2m
+    #      update @ending { ip saddr . tcp sport . ip daddr . tcp dport timeout 1s }
+    yield table.rule("known", is_ending, version.connection(), ip.add_to_set("ending", _ENDING_S))
     # nft: ip ttl 9-31 meta mark set 0x40000070 accept
     yield table.rule("known", _is_passed(version), _MARK, ip.ACCEPT)
     # nft: ct label 119 accept
@@ -268,6 +278,18 @@ def _deliver_known(
     note = version.destination() + ip.add_to_set(PROBED, _PROBE_NOTED_S)
     # nft: tcp sport 9112 tcp dport 9 ip ttl < 6 update @probed { ip daddr timeout 700ms } drop
     yield table.rule("delivered", is_returned_probe, note, ip.DROP)
+
+
+def _drop_late_resets(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
+    """Yield the rule that keeps a former master from resetting a connection that has ended here.
+
+    The packet may belong to a later master's connection with the same ports. Its client repeats it,
+    and this host returns it once the old conntrack entry is deleted (``stale.py``).
+    """
+    yield table.base_chain("resets", nft.POST_ROUTING, priorities.HELD_RESETS)
+    is_ending = version.connection(is_reversed=True) + nft.lookup("ending")
+    # nft: tcp flags rst tcp flags ! ack ip daddr . tcp dport . ip saddr . tcp sport @ending drop
+    yield table.rule("resets", is_bare_reset(), is_ending, ip.DROP)
 
 
 def _is_passed(version: ip.Version) -> bytes:

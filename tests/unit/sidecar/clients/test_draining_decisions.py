@@ -570,9 +570,71 @@ async def test_the_entry_of_a_container_stays_until_a_census_has_missed_its_conn
 @on_virtual_clock
 async def test_a_master_that_has_just_started_keeps_the_entries_of_its_containers():
     a, b = await draining_members()
+    a.kernel.translated.clear()
+    b.kernel.without_socket = {POD: entry(POD, is_liberal=True, container=bytes(4))}
+    await hand_over(a, b, wait_s=3)
+    assert set(b.kernel.without_socket) == {POD}
+
+
+@on_virtual_clock
+async def test_a_master_that_has_just_started_deletes_the_entries_that_its_predecessor_claims():
+    a, b = await draining_members()
     b.kernel.without_socket = {POD: entry(POD, is_liberal=True, container=bytes(4))}
     await hand_over(a, b, wait_s=1)
-    assert set(b.kernel.without_socket) == {POD}
+    assert (b.kernel.without_socket, status(a, "connections", "reset")) == ({}, (4, 0))
+
+
+@on_virtual_clock
+async def test_a_returning_master_closes_a_socket_whose_port_was_reused_and_resets_nothing_of_its_predecessor():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    b.sockets = {V4}
+    await hand_over(b, a, wait_s=0.1)
+    a.group.observe([(V4, NUMBERS)])
+    await asyncio.sleep(0.5)
+    assert a.sockets == {V6, LOCAL6}
+    a.group.note_aborted([V4])
+    await asyncio.sleep(2)
+    assert (b.sockets, status(b, "state", "reset")) == ({V4}, ("Draining", 0))
+
+
+@on_virtual_clock
+async def test_of_two_former_masters_with_one_connection_the_later_keeps_it():
+    a, b, c = await draining_members(3)
+    await hand_over(a, b, c)
+    b.sockets = {V4}
+    b.kernel.translated = {POD}
+    await hand_over(b, c, a)
+    assert (a.sockets, a.kernel.translated, b.sockets, b.kernel.translated) == ({V6, LOCAL6}, set(), {V4}, {POD})
+    assert "has used their port again" in status(a, "reason")[0]
+
+
+@on_virtual_clock
+async def test_a_former_master_does_not_claim_an_outgoing_connection():
+    a, b, c = await draining_members(3)
+    await hand_over(a, b, c)
+    outgoing = V4[:-2] + (50000).to_bytes(2)
+    a.sockets.add(outgoing)
+    b.sockets = {outgoing}
+    await hand_over(b, c, a)
+    assert outgoing in a.sockets & b.sockets
+
+
+@on_virtual_clock
+async def test_each_master_gets_the_claims_once():
+    a, b, c = await draining_members(3)
+    claims = []
+    for member in b, c:
+
+        def record(channel, message, member=member, receive=member.group.from_backup):
+            if message.kind is Kind.CLAIM and message.home == a.role.own_addresses[0]:
+                claims.append((member, {key for key, _ in message.records}, round(message.age_ms / 1000)))
+            receive(channel, message)
+
+        member.group.from_backup = record
+    await hand_over(a, b, c)
+    await hand_over(b, c, a)
+    assert claims == [(b, {V4, POD}, 0), (c, {V4, POD}, 5)]
 
 
 async def test_each_group_gets_the_connections_at_all_its_addresses_from_one_search(monkeypatch):
