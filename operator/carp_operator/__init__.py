@@ -7,4 +7,4 @@ reports of the nodes in the status of each group. It takes no part in a failover
 
 import carp_compat  # noqa: F401 - old imports keep working
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"

@@ -15,4 +15,4 @@ causes no exception but ``BadResponse`` or ``BadNode``, unless a docstring names
 
 import carp_compat  # noqa: F401 - old imports keep working
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"

@@ -20,4 +20,4 @@ __all__ = ["STATUS_FILE"]
 import carp_compat  # noqa: F401 - old imports keep working
 from carp_common.detour_view import STATUS_FILE
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"

@@ -12,4 +12,4 @@ that parses input from outside the process, and raises at most one type of excep
 
 import carp_compat  # noqa: F401 - old imports keep working
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
