@@ -298,7 +298,9 @@ def test_a_connection_that_has_just_ended_on_a_third_host_does_not_reset_a_reuse
         time.sleep(0.005)
     wait_master(c)
     time.sleep(3)
-    assert (pool.read_answers(), pool.servers(), answers(lasting)) == ({"b"}, {"b"}, "aaAA")
+    assert pool.read_answers() == {"b"}
+    # A delayed request can be answered together with the next one.
+    assert (set("".join(pool.servers())), answers(lasting)) == ({"b"}, "aaAA")
 
 
 def test_a_master_that_restarts_and_preempts_keeps_the_silent_clients_of_its_containers(lab, servers, clients):
