@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import zip_longest
 
 from carp_protocol.errors import ConfigError, Problem
+from carp_sidecar.importer.keepalived.differences import is_unneeded
 from carp_sidecar.importer.lines import Line
 
 ReadFiles = Callable[[str], Iterable[tuple[str, str]]]
@@ -154,7 +155,7 @@ class _Expansion:
                 self._spend(line, "characters", len(part))
                 yield from self._expand_line(line.with_text(_without_comment(part)), depth + 1)
         elif variable := _ENVIRONMENT.search(text):
-            if not _SECRET.match(text):
+            if not (_SECRET.match(text) or is_unneeded(text.split()[0], "")):
                 raise NotKeepalived(
                     line.place,
                     "the import cannot know the environment of keepalived's service; in a copy of "

@@ -31,6 +31,11 @@ def test_a_secret_may_come_from_the_environment(block):
     assert translate(f"{INSTANCE}{block}\n}}") == translate(f"{INSTANCE}}}")
 
 
+def test_a_variable_in_a_statement_that_is_not_needed_does_not_stop_the_import():
+    text = f"{INSTANCE}}}\n"
+    assert translate(text + "global_defs {\nrouter_id ${_ENV HOSTNAME}\n}") == translate(text)
+
+
 def test_a_check_that_becomes_critical_is_named(tmp_path, capsys):
     text = f"vrrp_script one {{\nscript /bin/true\nweight 20\n}}\n{INSTANCE}track_script {{ one }}\n}}"
     assert "The check one is marked as critical" in printed(tmp_path, capsys, "keepalived.conf", text)
