@@ -281,6 +281,27 @@ def test_a_connection_whose_end_its_host_has_missed_does_not_block_a_reused_port
     wait_draining(b, "Draining", connections=len(pool), reset=0)
 
 
+@pytest.mark.acceptance
+def test_a_returning_master_keeps_a_reused_port_although_the_master_in_between_has_ignored_the_claims(lab, clients):
+    a, b, c = start(lab, 3, **PATIENT)
+    c.stop()
+    c.start(under=["env", f"PYTHONPATH={unpack(RELEASE_WITH_FIXED_PRIORITY, lab.directory) / 'sidecar'}"])
+    pool = Pool(clients, lab, 1)
+    assert pool.open() == {"a"}
+    wait_copied(b, len(pool))
+    move(a, b)
+    wait_draining(a, "Draining", connections=len(pool))
+    pool.close("drop")
+    assert pool.open() == {"b"}
+    wait_copied(c, len(pool))
+    time.sleep(2)
+    move(b, c)
+    time.sleep(0.3)
+    move(c, b)
+    time.sleep(3)  # The first master claims its dead connections.
+    assert pool.servers() == {"b"}
+
+
 @pytest.mark.parametrize("how", in_ci(["close", "reset"], "reset"))
 def test_a_connection_that_has_just_ended_on_a_third_host_does_not_reset_a_reused_port(lab, clients, how):
     a, b, c = start(lab, 3, **PATIENT)

@@ -7,8 +7,8 @@ with the same key, and the dead one would capture the packets of the other.
 So each former master *claims* its connections when it meets a master, which applies two rules:
 
 - Of two former masters, the one that stepped down later has the connection.
-- The master loses what it has kept from an earlier time. If its connection were the newer one, it
-  would have won by the first rule while it was a former master.
+- The master loses what it has kept from an earlier time, but only to a host that stepped down later
+  than it did.
 """
 
 import math

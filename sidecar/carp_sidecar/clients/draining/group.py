@@ -64,6 +64,7 @@ class GroupDrainer(Drainer):
         """How many connections the latest move has reset because they could not drain."""
         self._undrained_reason = ""
         self._kept = Kept(None)
+        self._stepped_down_at = -math.inf
         self._giving_up: asyncio.Task[None] | None = None
 
     def configure(self) -> None:
@@ -107,6 +108,7 @@ class GroupDrainer(Drainer):
         if not drains(member.config):
             return
         self._kept = Kept(member.table.all_keys())
+        self._stepped_down_at = member.now()
         reason = role.must_not_drain or self._why_not_begin(role)
         if reason or not is_planned:
             self._undrained = len(member.table)
@@ -259,7 +261,8 @@ class GroupDrainer(Drainer):
             if other is not passing and (shared := keys & other.claim.keys):
                 older = min(passing, other, key=lambda one: one.claim.stepped_down_at)
                 older.send(Message(Kind.RESET, [(key, CLOSED) for key in shared]))
-        self._kept.give_up(keys)
+        if passing.claim.stepped_down_at > self._stepped_down_at:
+            self._kept.give_up(keys)
         is_running = self._giving_up and not self._giving_up.done()
         if self._kept.needs_cleanup and not is_running:
             self._giving_up = self._member.tasks.create(self._give_up_claimed())
