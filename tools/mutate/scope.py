@@ -19,13 +19,14 @@ DECIDING_CODE = (
     *_within("sidecar/carp_protocol", "fitness rank"),
     *_within(
         "sidecar/carp_sidecar/group",
-        "addresses breaker carriers desired device direct_path hold_keeper hooks lease mac_choice "
-        "own_address_guard own_source parking placement route_keeper route_watch runner short_way "
-        "subnet succession",
+        "addresses backup_poll breaker carriers desired device direct_path hold_keeper hooks lease "
+        "mac_choice own_address_guard own_source parking peer_list placement route_keeper "
+        "route_watch runner short_way subnet succession",
     ),
     *_within(
         "sidecar/carp_sidecar/daemon",
-        "client_roles commands departure hook_calls host_changes running_groups sweep sync_groups",
+        "client_roles commands departure failover_status hook_calls host_changes running_groups "
+        "sweep sync_groups",
     ),
     *map(str, sorted(Path("sidecar/carp_sidecar/daemon").glob("*_wait.py"))),
     "sidecar/carp_sidecar/fencing/fence.py",
@@ -36,6 +37,11 @@ DECIDING_CODE = (
     *_within("sidecar/carp_sidecar/clients", "connection new_master noise roll_call"),
     "sidecar/carp_sidecar/clients/group.py:configure,close,subscribed,from_backup,_from_backup",
     "sidecar/carp_sidecar/clients/server.py:_accept,_serve,_Session",
+    # When draining begins and ends, which host has a connection, and which entries are stale
+    *_within(
+        "sidecar/carp_sidecar/clients/draining",
+        "claims drain entries group passing rule_order shared_scan stale",
+    ),
     # Which group and which Service get an address, and on which nodes
     "operator/carp_operator/groups",
     *_within(
@@ -55,7 +61,8 @@ DECIDING_CODE = (
     "sidecar/carp_sidecar/health_checks",
     "operator/carp_operator/cli/health",
     *_within(
-        "operator/carp_operator/cli/model", "node_pods pending_services snapshot static_groups"
+        "operator/carp_operator/cli/model",
+        "node_pods pending_services preference snapshot static_groups",
     ),
 )
 THEIR_TESTS = (
