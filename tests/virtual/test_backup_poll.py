@@ -97,6 +97,18 @@ def test_a_replica_that_is_out_of_the_election_is_no_fault(world):
     assert shown(a) == shown(b) == ("unknown", False)
 
 
+@pytest.mark.slow
+def test_a_master_without_an_address_of_its_own_polls_although_it_has_a_client_list(world):
+    for host in world.add_hosts(2):
+        host.kernel.remove_address(host.address)
+        host.configure(group(advskew=host.number, interface="eth0", addresses=[f"{VIP4}/24"]))
+    a, b = world.start_in_order(*world.hosts)
+    assert (a.group()["failover"]["known"], reasons(a)) == (True, [])
+    b.cut_power()
+    world.run(3)
+    assert reasons(a) == ["NoBackup"]
+
+
 def test_a_backup_that_answers_as_in_a_handover_counts(world):
     """That is what the releases up to 0.10.0 do."""
     a, b = world.start_group(2, **GATEWAY)

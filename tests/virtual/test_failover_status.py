@@ -138,6 +138,13 @@ def test_the_replica_of_a_database_is_no_fault_but_a_missing_primary_is(world):
     assert shown(a) == shown(b) == ("unknown", True)
 
 
+@pytest.mark.slow
+def test_a_database_without_a_connected_replica_has_no_backup(world):
+    (a,) = world.start_group(1, health_checks=[CHECK | {"name": "primary", "demotion": "Exclude", "period": "2s"}])
+    world.run(11)
+    assert shown(a) == ("none", True)
+
+
 def test_a_compatible_master_may_have_a_backup_that_never_connects(world):
     (a,) = world.add_hosts(1)
     password = {"mode": "Compatible", "key_file": a.write_key("secret", "password")}

@@ -5,8 +5,8 @@ import math
 import pytest
 
 from carp_protocol.effects import Reason, State
-from carp_protocol.election.decision import Decision
-from carp_protocol.election.preemption import Suspension
+from carp_protocol.election.decision import Decision, decide
+from carp_protocol.election.preemption import Motive, Suspension
 from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import Preemption
 from simulation.members import advert_of, cluster
@@ -77,6 +77,26 @@ def test_a_handover_explains_the_wait_only_up_to_the_demotion_that_the_successor
     backup.engine.hold_off.refused(backup.now)
     backup.hear(advert_of(master, 100, demotion=demotion), master.number)
     assert backup.engine.status(backup.now).decision.suspension is suspension
+
+
+@pytest.mark.parametrize(
+    "fitness, doubt, expected",
+    [(Fitness.FAILING, 128, None), (Fitness.LIMITED, 127, None), (Fitness.LIMITED, 128, Suspension.CHECKS)],
+)
+def test_pending_checks_delay_a_takeover_only_if_clients_could_be_worse_off(fitness, doubt, expected):
+    master, backup = cluster(0, 100)
+    backup.engine.hold_off.waits_for_checks = True
+    backup.engine.hold_off.doubt = doubt
+    decision = decide(backup.engine._member, master.engine.rank._replace(fitness=fitness), backup.now)
+    assert (decision.takeover, decision.suspension) == (None if expected else Reason.MASTER_DEMOTED, expected)
+
+
+@pytest.mark.parametrize("advskew, suspension", [(0, None), (200, Suspension.RECOVERY)])
+def test_only_a_backup_with_a_higher_priority_waits_for_the_recovery_of_the_master(advskew, suspension):
+    master, backup = cluster(0, 100, preemption=Preemption(enabled=True))
+    backup.engine.hold_off.await_recovery(backup.now + 5)
+    decision = decide(backup.engine._member, master.engine.rank._replace(advskew=advskew), backup.now, Motive.PRIORITY)
+    assert (decision.takeover, decision.suspension) == (None, suspension)
 
 
 def test_a_master_waits_for_nothing():

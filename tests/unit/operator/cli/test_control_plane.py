@@ -269,6 +269,13 @@ def test_a_static_master_that_cannot_serve_is_named(monkeypatch):
     assert (code, "the master cannot serve: a health check does not pass on cp-1" in text) == (1, True)
 
 
+@pytest.mark.parametrize("field, reason", [("other_owner", "AddressTaken"), ("wrong_key", "AuthenticationFailed")])
+def test_a_foreign_host_that_the_only_static_master_sees_is_a_fault(monkeypatch, field, reason):
+    api = with_one_master(monkeypatch, **{field: {"host": "10.0.0.99", "since": "2026-01-01T00:00:00Z"}})
+    (document,) = json.loads(run(api, "status", "-o", "json")[1])["controlPlane"]["groups"]
+    assert [one["word"] for one in document["findings"] if "10.0.0.99" in str(one)] == [reason]
+
+
 def test_a_warning_of_a_static_pod_is_only_a_note(monkeypatch):
     api = with_one_master(monkeypatch, warnings=["the clock has jumped"])
     (document,) = json.loads(run(api, "status", "-o", "json")[1])["controlPlane"]["groups"]

@@ -131,6 +131,15 @@ def test_a_death_that_takes_the_last_backup_says_so():
     assert "web   no other node could take over; repair a member, or add a node\n" in shown(api)
 
 
+def test_a_member_with_priority_0_does_not_make_a_death_appear_twice():
+    silent = {"ready": False, "state": "Unknown", "reason": "Silent", "message": "it has stopped responding"}
+    never = {"ready": False, "reason": "PriorityZero", "message": "priority 0: it never becomes master"}
+    degraded = {"Degraded": ("True", "MemberNotReady", "node-a cannot take over: it has stopped responding")}
+    web = group("web", *members("node-b", node_a=silent, node_c=never), conditions=degraded)
+    text = shown(after_a_death(web, names=["web"]))
+    assert ("responding" in text, "no other node could take over" in text) == (False, True)
+
+
 def test_a_dead_node_does_not_hide_why_the_ready_members_have_no_master():
     silent = {"ready": False, "state": "Unknown", "reason": "Silent", "message": "it has stopped responding"}
     down = group("web", *members("", node_a=silent), conditions={"Ready": ("False", "NoMaster", "the hook fails")})

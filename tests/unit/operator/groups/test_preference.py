@@ -113,6 +113,31 @@ def test_no_rank_changes_with_faults_restarts_and_other_groups():
         assert all_ranks(cluster) == before
 
 
+def test_a_change_of_the_spec_keeps_the_ranks_although_the_shares_are_unequal():
+    cluster = cluster_with("ab")
+    create(cluster, 4)
+    for group in [name for name in cluster.objects[Kind.GROUP] if order(cluster, name)[0] == "b"]:
+        cluster.delete(Kind.GROUP, group)
+    cluster.settle()
+    before = all_ranks(cluster)
+    for name in before:
+        address = f"10.77.0.{100 + int(name[1:])}"
+        cluster.apply_group(name, address, preferredNodes=PREFER_FAST, resetAfter="5s")
+    cluster.settle()
+    assert (best(cluster), all_ranks(cluster)) == ({"a": 2}, before)
+
+
+def test_a_refused_change_keeps_the_ranks_and_the_preference_in_the_status():
+    cluster = cluster_with("bd")
+    create(cluster, 2)
+    before = all_ranks(cluster)
+    for address, accepted in ("10.77.0.100", "False"), ("10.77.0.101", "True"):
+        cluster.apply_group("g1", address, preferredNodes=PREFER_FAST)
+        cluster.settle()
+        assert (cluster.condition("g1", "Accepted")[0], all_ranks(cluster)) == (accepted, before)
+        assert [one.get("preference") for one in cluster.status("g1")["members"]] == [1, 1, None, None, None]
+
+
 def test_a_label_changes_few_ranks_in_a_large_group():
     cluster = cluster_with(["n0"], [f"n{number}" for number in range(20)])
     create(cluster)

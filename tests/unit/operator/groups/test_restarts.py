@@ -134,6 +134,17 @@ def test_a_sidecar_that_stops_again_soon_shows_at_once(runs_s, is_shown):
     assert member(cluster, "n5")["ready"] != is_shown
 
 
+def test_a_backup_that_takes_over_shows_when_and_why():
+    cluster = running()
+    cluster.now += 100
+    cluster.agents["n0"].set_state("web", "Backup", reason="handover")
+    cluster.agents["n1"].set_state("web", "Master", reason="master-bowed-out")
+    for node in "n0", "n1":
+        cluster.agents[node].report()
+    cluster.reconcile()
+    assert (member(cluster, "n1")["since"], member(cluster, "n1")["reason"]) == (cluster.time, "master-bowed-out")
+
+
 def test_the_restart_of_the_master_shows_at_once():
     cluster = running()
     kill(cluster, "n0")
@@ -145,6 +156,7 @@ def test_the_restart_of_the_master_shows_at_once():
     "seen",
     [
         {"state": "Master"},
+        {"state": "Handover"},
         {"interfaceState": "Down"},
         result(passing=False),
         {"version": "other"},
