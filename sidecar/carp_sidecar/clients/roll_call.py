@@ -144,6 +144,9 @@ class RollCall:
         await self._take_sample()
         while not member.role().has_addresses:
             await pause()
+        if member.config.drain_for_s and member.role().silent_since is None:
+            # A preempted master has the addresses for a moment, and would reset its own clients.
+            await asyncio.sleep(CONTACT_S)
         for round_number in count():
             role = member.role()
             margin_s = _ARP_RETRIES_S if round_number else 0.0

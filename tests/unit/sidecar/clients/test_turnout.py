@@ -1,12 +1,13 @@
 """Whom a new master tickles and probes while it holds, and what it concludes about its side of the network."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
 from carp_protocol.election.hold import Turnout
 from carp_sidecar.clients.table import CLOSED
-from unit.sidecar.clients.fake_members import NUMBERS, POD, V4, V6, connection, members, on_virtual_clock
+from unit.sidecar.clients.fake_members import CONFIG, NUMBERS, POD, V4, V6, connection, members, on_virtual_clock
 
 
 def now():
@@ -135,3 +136,23 @@ async def test_the_wait_for_the_predecessor_counts_from_its_last_advert(has_deto
     assert b.tickles == []
     await asyncio.sleep(0.02)
     assert b.woken == {V4, V6, POD}
+
+
+@pytest.mark.parametrize(
+    "drain_for_s, silent_since, waits",
+    [(60, None, True), (60, 0.0, False), (0, None, False)],
+    ids=["draining", "failover", "off"],
+)
+@on_virtual_clock
+async def test_the_probes_of_a_planned_move_wait_until_the_preempted_master_has_stepped_down(
+    drain_for_s, silent_since, waits
+):
+    """It would still get the answers of the IPv6 clients on its own host, and reset them."""
+    _, b = await members()
+    b.group.configure(replace(CONFIG, drain_for_s=drain_for_s))
+    b.role = b.role._replace(holds_until=now() + 1, silent_since=silent_since)
+    b.take_over()
+    await asyncio.sleep(0.05)
+    assert (V6 in b.woken) != waits
+    await asyncio.sleep(0.1)
+    assert V6 in b.woken
