@@ -21,7 +21,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from carp_operator import __version__
 from carp_operator.api.node import CarpNode, GroupReport
 from carp_protocol.reason import Reason
 
@@ -136,9 +135,7 @@ def _backup_reports(carp_node: CarpNode) -> dict[str, GroupReport]:
 
 def _is_old_release(carp_node: CarpNode) -> bool:
     """Return whether the node's detour would stop without telling the master."""
-    version = carp_node.agent_version
-    # A build between two releases has the number of the earlier one.
-    return version != __version__ and bool(_UP_TO_0_10.match(version))
+    return bool(_UP_TO_0_10.match(carp_node.agent_version))
 
 
 def _has_real_change(report: GroupReport, before: GroupReport) -> bool:

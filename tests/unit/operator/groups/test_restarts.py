@@ -201,9 +201,8 @@ def test_the_grace_ends_when_the_node_is_taken_out_of_service(state):
     "release, policy, is_listed",
     [("0.10.0", "Local", False), ("0.9.0", "Local", False), ("0.11.0", "Local", True), ("0.10.0", "Cluster", True)],
 )
-def test_a_stopped_node_of_an_old_release_loses_its_share_of_a_local_service(monkeypatch, release, policy, is_listed):
+def test_a_stopped_node_of_an_old_release_loses_its_share_of_a_local_service(release, policy, is_listed):
     """Its detour does not tell the master that it has stopped, and its host answers pings while it shuts down."""
-    monkeypatch.setattr("carp_operator.groups.restarts.__version__", "0.12.0")
     cluster = ServiceWorld(nodes="abcdefghijk")
     for agent in cluster.agents.values():
         agent.version = release
