@@ -877,4 +877,4 @@ stored:
         resourceVersion: '6'
       data: {key-1: MDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMQ==, sign: a2V5LTE=}
   private.key: 000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f
-  sealed keys: {version: 9e76a6c71fceec5c, sealed: nXcbkXIIawNG7OUoSIiqLwbwRfc7k18L6BvbOHsQLnigb7L2oB7Z+CbzfqgW4kcE5JQPxctSRLJDkf4s2/h22DhJpmuNg9YOXWtYxXvm7qDj7KZ0Z87TLloYpS8s6JHQ0zir5oZ8ZcUEgku+4PMc+zxnH1MoMu3sCoiohPxYd9WH/fW6No4+6A==}
+  sealed keys: {version: 9e76a6c71fceec5c, sealed: FS3A34U3wjWS2X0ZDOYYclcLLLPK03zfc7OhVOxRKBy7VXY1pVGebe9ZeJ2YgzT6oNWn9EgPu4uRp2NOJtw3iV2uGYglqvJRcSBZ0GOUuEcMxViSYatKK6Kdc2H5sZ3YQdTOn4M4Tx+sFLAwPgPy8WLiCcWxVIGWFmUlicpV+elcqGlXY1OfwQ==}

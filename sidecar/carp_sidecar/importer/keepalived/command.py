@@ -13,6 +13,7 @@ from carp_protocol.settings.config import Mode
 from carp_protocol.settings.user_text import odd_characters
 from carp_sidecar.check.keepalived_calls import keepalived_notes
 from carp_sidecar.check.script_files import read_scripts
+from carp_sidecar.importer.keepalived.environment import report_variables
 from carp_sidecar.importer.keepalived.expansion import (
     MAX_CHARACTERS,
     Line,
@@ -85,6 +86,7 @@ def convert(file: str, text: str, *, host: str, read_files: ReadFiles) -> tuple[
             line, "brace", "It has no partner, so keepalived may read this file in another way"
         )
     groups = translate(statements, report)
+    report_variables(statements, report)
     if not groups:
         # An invisible character may have hidden the keyword.
         raise _no_instance_error(file, suspicious_characters)

@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import zip_longest
 
 from carp_protocol.errors import ConfigError, Problem
-from carp_sidecar.importer.keepalived.differences import is_unneeded
 from carp_sidecar.importer.lines import Line
 
 ReadFiles = Callable[[str], Iterable[tuple[str, str]]]
@@ -50,8 +49,6 @@ _REFERENCE = re.compile(
     re.ASCII,
 )
 _ENVIRONMENT = re.compile(r"\$\{_ENV[ \t]+(\w+)[ \t]*\}", re.ASCII)
-_SECRET = re.compile(r"(auth_pass|key)[ \t]")
-"""The statements whose values the import drops, because kubecarp needs a new key."""
 _CONDITION = re.compile(r"@(\^?)(\S*)(?:[ \t]+(.*)|$)")
 _SEQUENCE = re.compile(r"~SEQ(x?)[ \t]*\([ \t]*(\w+)[ \t]*,([^)]*)\)[ \t]*(.*)", re.ASCII)
 _LIST = re.compile(r"~LST[ \t]*\([ \t]*(\{[^}]*\}|\w+)[ \t]*,([^)]*)\)[ \t]*(.*)", re.ASCII)
@@ -76,6 +73,16 @@ def expand(
     being an error. keepalived itself may well be able to read that directory.
     """
     return _Expansion(host, read_files, unread).file(file, text, 0)
+
+
+def describe_environment(text: str) -> str:
+    """Return what to do about a ``${_ENV NAME}`` in ``text``, or "" if it has none."""
+    if not (variable := _ENVIRONMENT.search(text)):
+        return ""
+    return (
+        "the import cannot know the environment of keepalived's service; in a copy of this file, "
+        f"replace {variable[0]} with the value of {variable[1]}"
+    )
 
 
 class _Expansion:
@@ -154,14 +161,6 @@ class _Expansion:
                 self._spend(line, "lines")
                 self._spend(line, "characters", len(part))
                 yield from self._expand_line(line.with_text(_without_comment(part)), depth + 1)
-        elif variable := _ENVIRONMENT.search(text):
-            if not (_SECRET.match(text) or is_unneeded(text.split()[0], "")):
-                raise NotKeepalived(
-                    line.place,
-                    "the import cannot know the environment of keepalived's service; in a copy of "
-                    f"this file, replace {variable[0]} with the value of {variable[1]}",
-                )
-            yield self._check_expanded(line.with_text(_ENVIRONMENT.sub("secret", text)))
         elif include := _INCLUDE.fullmatch(text):
             yield from self._include(line, include[1].strip('"'), depth)
         elif text:
@@ -268,7 +267,8 @@ class _Expansion:
         if "{" in pattern:
             raise NotKeepalived(
                 line.place,
-                "the import cannot expand braces in a pattern; "
+                describe_environment(pattern)
+                or "the import cannot expand braces in a pattern; "
                 "write one include for each alternative",
             )
         try:

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from carp_sidecar.importer.keepalived.expansion import Line
 
 _WORD = re.compile(
-    r"""(?P<brace>[{}])|"(?P<quoted>[^"]*)"?|(?P<plain>(?:\$\{\w*\}|'[^']*'|[^ \t"{}])+)"""
+    r"""(?P<brace>[{}])|"(?P<quoted>[^"]*)"?"""
+    r"""|(?P<plain>(?:\$\{\w*\}|\$\{_ENV[ \t]+\w+[ \t]*\}|'[^']*'|[^ \t"{}])+)"""
 )
 
 

@@ -609,6 +609,19 @@ async def test_of_two_former_masters_with_one_connection_the_later_keeps_it():
     assert "has used their port again" in status(a, "reason")[0]
 
 
+@pytest.mark.parametrize("stay_s", [0.1, 0.7, 1, 5])
+@on_virtual_clock
+async def test_a_returning_master_keeps_a_connection_that_an_earlier_master_claims(stay_s):
+    a, b, c = await draining_members(3)
+    await hand_over(a, b, c)
+    b.sockets = {V4}
+    b.kernel.translated = {POD}
+    await hand_over(b, c, a, wait_s=stay_s)
+    b.kernel.without_socket = {POD: entry(POD, is_liberal=True, container=bytes(4))}
+    await hand_over(c, b, a)
+    assert (b.sockets, set(b.kernel.without_socket)) == ({V4}, {POD})
+
+
 @on_virtual_clock
 async def test_a_former_master_does_not_claim_an_outgoing_connection():
     a, b, c = await draining_members(3)

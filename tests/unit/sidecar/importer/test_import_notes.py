@@ -18,10 +18,16 @@ def test_a_number_may_begin_with_its_point():
     assert (group["advertisement_interval"], left) == ("100ms", [])
 
 
-@pytest.mark.parametrize("line", ["priority ${_ENV RANK}", 'notify "/bin/${_ENV RANK}"', "include ${_ENV RANK}/*.conf"])
-def test_a_variable_of_the_environment_is_explained(line):
+@pytest.mark.parametrize("line", ["priority ${_ENV RANK}", 'notify "/bin/${_ENV RANK}"', "notify /bin/${_ENV RANK}"])
+def test_a_variable_of_the_environment_gets_one_warning_and_the_rest_is_imported(tmp_path, capsys, line):
+    text = printed(tmp_path, capsys, "keepalived.conf", f"{INSTANCE}{line}\n}}")
+    assert (text.count("keepalived.conf:5:"), text.count("replace ${_ENV RANK} with the value of RANK")) == (1, 1)
+    assert "[[group]]" in (tmp_path / "sidecar.toml").read_text()
+
+
+def test_a_variable_of_the_environment_in_an_include_is_explained():
     with pytest.raises(NotKeepalived, match=r"keepalived.conf:5: .* replace \$\{_ENV RANK\} with the value of RANK"):
-        translate(f"{INSTANCE}{line}\n}}")
+        translate(f"{INSTANCE}include ${{_ENV RANK}}/*.conf\n}}")
 
 
 @pytest.mark.parametrize(
@@ -31,9 +37,10 @@ def test_a_secret_may_come_from_the_environment(block):
     assert translate(f"{INSTANCE}{block}\n}}") == translate(f"{INSTANCE}}}")
 
 
-def test_a_variable_in_a_statement_that_is_not_needed_does_not_stop_the_import():
+@pytest.mark.parametrize("statement", ["router_id ${_ENV HOSTNAME}", "notification_email {\n${_ENV MAIL}\n}"])
+def test_a_variable_in_a_statement_that_is_not_needed_does_not_stop_the_import(statement):
     text = f"{INSTANCE}}}\n"
-    assert translate(text + "global_defs {\nrouter_id ${_ENV HOSTNAME}\n}") == translate(text)
+    assert translate(f"{text}global_defs {{\n{statement}\n}}") == translate(text)
 
 
 def test_a_check_that_becomes_critical_is_named(tmp_path, capsys):
