@@ -43,6 +43,19 @@ def test_a_variable_in_a_statement_that_is_not_needed_does_not_stop_the_import(s
     assert translate(f"{text}global_defs {{\n{statement}\n}}") == translate(text)
 
 
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "authentication { auth_type PASS auth_pass ${_ENV PASSWORD} }\n}",
+        "smtp_alert ${_ENV ALERT}\n}",
+        "lvs_sync_daemon_interface ${_ENV LINK}\n}",
+        "}\nvrrp_script unused {\nscript ${_ENV CHECK}\n}",
+    ],
+)
+def test_a_variable_that_has_no_effect_gets_no_warning(rest):
+    assert translate(f"{INSTANCE}{rest}") == translate(f"{INSTANCE}}}")
+
+
 def test_a_check_that_becomes_critical_is_named(tmp_path, capsys):
     text = f"vrrp_script one {{\nscript /bin/true\nweight 20\n}}\n{INSTANCE}track_script {{ one }}\n}}"
     assert "The check one is marked as critical" in printed(tmp_path, capsys, "keepalived.conf", text)
