@@ -172,6 +172,15 @@ def test_a_failing_check_ends_a_draining_only_if_the_host_cannot_serve(world, ro
     assert role(a).failed_check == reason
 
 
+def test_a_failing_check_ends_no_draining_while_enough_others_pass(world, role):
+    spare = CHECK | {"name": "spare", "exec": {"command": ["/spare"]}}
+    (a,) = world.start_group(1, drain_for="1m", health_checks=[CHECK, spare], required_checks=1)
+    for program, has_failed in ("/service", False), ("/spare", True):
+        a.service(program).exit_code = 1
+        world.run(0.5)
+        assert bool(role(a).failed_check) == has_failed
+
+
 @pytest.mark.parametrize("has_client_list", [True])
 def test_a_plain_host_warns_while_its_conntrack_table_is_nearly_full(world, tmp_path):
     (a,) = world.start_group(1)

@@ -1,13 +1,16 @@
 """The MAC of a router: its link-local address has to stay where radvd finds it, and its firewall has to match."""
 
+from ipaddress import ip_address
 from types import SimpleNamespace
 
 import pytest
 
 from carp_common.status.notes import has_fault
 from carp_sidecar.group import placement
+from carp_sidecar.group.mac_choice import LINK_LOCAL, why_not_begin_virtual_mac
 from carp_sidecar.virtual_mac.rule_sets import patterns_of
 from lab.hosts.sidecar import VIP4, group
+from simulation.members import make_config
 from virtual.observe import warns
 
 VIRTUAL_MAC = "00:00:5e:00:01:01"
@@ -26,6 +29,13 @@ def test_a_new_group_with_a_link_local_address_keeps_the_mac_of_the_interface(wo
     world.run(10)
     assert macs(hosts) == [None, None]
     assert warns(hosts[0], "a daemon for router advertisements would not find the link-local address")
+
+
+def test_only_a_link_local_address_of_ipv6_rules_the_virtual_mac_out():
+    def reason(address):
+        return why_not_begin_virtual_mac(make_config(addresses=(ip_address(address),)))
+
+    assert [reason(one) for one in ("fe80::10", "2001:db8::10", "169.254.1.10")] == [LINK_LOCAL, "", ""]
 
 
 def test_a_pair_that_has_the_virtual_mac_keeps_it_and_so_does_a_new_member(world, monkeypatch):

@@ -11,7 +11,8 @@ from carp_common.status.notes import has_fault
 from carp_sidecar.console.metrics import render
 from carp_sidecar.console.views import status_table
 from carp_sidecar.runtime.measurements import Measurements
-from virtual.host import Refused
+from lab.hosts.sidecar import group
+from virtual.host import CHECK, Refused
 from virtual.routers import Fault, Routers, is_known_limit, next_faults
 
 
@@ -97,6 +98,32 @@ def test_a_router_that_can_do_more_gets_the_addresses_back_although_it_is_demote
     assert pair.servers() == "aa-"
     with pytest.raises(Refused, match="stays here"):
         pair.a.request("handover", group="net0")
+
+
+def test_a_handover_is_refused_if_both_routers_have_all_networks_but_fail_their_checks(world):
+    checks = [CHECK, CHECK | {"name": "second"}]
+    world.start_group(2, sync_group="gateway", health_checks=checks)
+    for host in world.hosts:
+        host.service().exit_code = 1
+    world.run(2)
+    (master,) = (host for host in world.hosts if host.state == "MASTER")
+    with pytest.raises(Refused, match="stays here"):
+        master.request("handover")
+
+
+def test_a_sync_group_that_has_not_been_evaluated_yet_is_not_apart(world):
+    (a,) = world.start_group(1, sync_group="gateway")
+    assert a.group()["sync_group"] == {"name": "gateway", "apart_s": 0.0}
+    assert a.daemon._sync_groups.apart_for_s("just added", world.now) == 0.0
+
+
+def test_the_router_with_the_higher_priority_preempts_in_all_groups(world):
+    a, b = world.add_hosts(2)
+    for host in a, b:
+        fields = {"sync_group": "gateway", "advskew": 50 * host.number, "preemption": {"enabled": True}}
+        host.configure(group(**fields), group("mail", 2, addresses=["10.77.0.102"], **fields))
+    world.start_in_order(b, a)
+    world.until(lambda: world.masters("web") == world.masters("mail") == "a")
 
 
 @pytest.mark.slow

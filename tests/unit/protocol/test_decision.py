@@ -37,6 +37,8 @@ def backup_of(rank, cause, *, preempts=True):
     [
         ({}, "nothing", True, None),
         ({}, "MAC test", True, None),
+        ({}, "first group", True, None),
+        (LOWER_PRIORITY, "first group", True, Suspension.SYNC_GROUP),
         ({}, "handover", True, Suspension.HANDOVER),
         (LOWER_PRIORITY, "nothing", True, Reason.PREEMPTED_WORSE),
         (LOWER_PRIORITY, "nothing", False, None),

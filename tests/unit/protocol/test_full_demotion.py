@@ -18,7 +18,7 @@ from carp_protocol.election.sync_group import (
 )
 from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import Mode
-from simulation.members import Member, advert_of, cluster, run_together
+from simulation.members import Member, advert_of, cluster, parse, run_together
 
 FINE = SyncedGroupState(demotions={}, unable=False, is_master=True, follows=False)
 BACKUP = FINE._replace(is_master=False, follows=True)
@@ -129,6 +129,14 @@ def test_a_backup_with_the_same_faults_prepares_for_a_demotion_of_the_master():
     assert [one for one in master.effects() if isinstance(one, SuccessorReady)] == [SuccessorReady(backup.number)]
 
 
+def test_the_request_to_prepare_also_has_the_higher_byte_for_backups_of_earlier_releases():
+    master, _ = cluster(0, 100, sync_group="gateway")
+    master.engine.set_demotion("manual", MAX_ORDINARY_DEMOTION, master.now)
+    master.packets()
+    master.engine.prepare(master.now, demotion=UNABLE_DEMOTION)
+    assert [parse(packet)[0].demotion for packet in master.packets()] == [UNABLE_DEMOTION]
+
+
 def decision_against(master, backup, full):
     advert = advert_of(master, 100, demotion=UNABLE_DEMOTION, fitness=Fitness.FAILING, full_demotion=full)
     backup.hear(advert, master.number)
@@ -149,6 +157,14 @@ def test_a_forced_handover_excuses_a_failing_check_of_the_successor_but_no_lost_
     master, backup = routers() if own else cluster(0, 100, sync_group="gateway")
     backup.engine.hold_off.hand_over(backup.now, force=True)
     assert decision_against(master, backup, theirs) is expected
+
+
+def test_a_forced_handover_to_an_earlier_release_is_decided_by_the_byte():
+    master, backup = cluster(0, 100, sync_group="gateway")
+    backup.engine.set_demotion("health/uplink", MAX_ORDINARY_DEMOTION, backup.now, Fitness.FAILING)
+    backup.engine.hold_off.hand_over(backup.now, force=True)
+    assert backup.engine.rank.full_demotion
+    assert decision_against(master, backup, None) is Reason.MASTER_DEMOTED
 
 
 @pytest.mark.parametrize("more, expected", [(1, Suspension.SYNC_GROUP), (2, Reason.MASTER_DEMOTED)])

@@ -21,7 +21,7 @@ from carp_sidecar.clients.draining.rules import MAX_FORMER_MASTERS
 from carp_sidecar.clients.draining.state import Passed, Served, Tracked
 from carp_sidecar.clients.draining.timing import REPEAT_S
 from carp_sidecar.clients.stream import Kind, Message
-from carp_sidecar.clients.table import client_of, server_of
+from carp_sidecar.clients.table import CLOSED, client_of, server_of
 from unit.sidecar.clients.fake_members import (
     CONFIG,
     LOCAL6,
@@ -650,6 +650,81 @@ async def test_each_master_gets_the_claims_once():
     assert claims == [(b, {V4, POD}, 0), (c, {V4, POD}, 5)]
 
 
+@on_virtual_clock
+async def test_the_cleanup_of_a_backup_spares_the_entries_of_an_address_that_it_drains():
+    a, b = await draining_members()
+    a.kernel.without_socket = {POD: entry(POD, is_liberal=True, container=bytes(4))}
+    await hand_over(a, b, wait_s=10)
+    assert set(a.kernel.without_socket) == {POD}
+
+
+@on_virtual_clock
+async def test_only_the_ended_entry_of_a_container_that_was_drained_waits_for_a_second_scan():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    foreign = connection("192.0.2.200", 1)
+    a.kernel.without_socket = {
+        V4: entry(V4, conntrack.TIME_WAIT, is_liberal=True),
+        foreign: entry(foreign, conntrack.TIME_WAIT, container=bytes(4)),
+    }
+    await asyncio.sleep(0.4)  # One census.
+    assert a.kernel.without_socket == {}
+
+
+@on_virtual_clock
+async def test_the_connection_of_a_container_still_counts_when_the_list_of_the_master_has_lost_it():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    b.group.observe([(POD, CLOSED)])
+    await asyncio.sleep(3)
+    assert POD not in a.group._member.table
+    assert status(a, "state", "connections") == ("Draining", 4)
+
+
+@pytest.mark.parametrize("away_s, remaining", [(1, {POD}), (10, set())])
+@on_virtual_clock
+async def test_a_master_that_was_replaced_keeps_its_containers_only_if_it_returns_soon(away_s, remaining):
+    a, b = await draining_members()
+    a.follow(b)
+    b.take_over()
+    newer = connection("192.0.2.200", 1)
+    a.living = b.living = {POD, newer}
+    await asyncio.sleep(0.1)
+    b.group.observe([(newer, NUMBERS)])
+    await asyncio.sleep(away_s)
+    a.kernel.without_socket = {key: entry(key, is_liberal=True, container=bytes(4)) for key in (POD, newer)}
+    await hand_over(b, a, wait_s=1)
+    assert set(a.kernel.without_socket) == remaining
+
+
+@on_virtual_clock
+async def test_the_cleanup_of_a_master_names_its_interface_because_the_virtual_ips_are_local():
+    a, b = await draining_members()
+    b.role = b.role._replace(link=7)
+    links = []
+
+    async def clean_up(cleanup, **_):
+        links.append(cleanup.link)
+
+    b.kernel.clean_up = clean_up
+    await hand_over(a, b, wait_s=1)
+    assert set(links) == {7}
+
+
+@pytest.mark.parametrize("age_s, keeps", [(60, True), (1, False)])
+@on_virtual_clock
+async def test_a_master_gives_up_a_socket_only_to_a_host_that_stepped_down_after_it(age_s, keeps):
+    a, b = await draining_members()
+    await hand_over(a, b)
+    await hand_over(b, a, wait_s=1)
+    third = bytes([192, 0, 2, 3])
+    claim = Message(Kind.CLAIM, [(V4, CLOSED)], home=third, age_ms=1000 * age_s)
+    for message in Message(Kind.DRAIN, home=third), claim:
+        a.group._member.drainer.receive(message, lambda _: None)
+    await asyncio.sleep(1)
+    assert (V4 in a.sockets) == keeps
+
+
 async def test_each_group_gets_the_connections_at_all_its_addresses_from_one_search(monkeypatch):
     found = {
         b"1111": Connections({V4: b"first"}, {POD: "entry"}, has_services=True),
@@ -793,3 +868,20 @@ async def test_a_census_does_not_wait_for_a_cleanup_and_a_cancelled_cleanup_tell
     assert cleanup.is_cancelled
     may_end.set()
     searches.close()
+
+
+async def test_the_daemon_does_not_wait_for_a_scan_when_it_stops():
+    has_begun, may_end, has_ended = (threading.Event() for _ in range(3))
+
+    def scan(_):
+        has_begun.set()
+        may_end.wait(10)
+        has_ended.set()
+
+    scans = shared_scan.SharedScan("test", scan)
+    joining = asyncio.create_task(scans.join("request", is_urgent=True))
+    await asyncio.to_thread(has_begun.wait, 60)
+    scans.close()
+    assert not has_ended.is_set()
+    may_end.set()
+    await joining

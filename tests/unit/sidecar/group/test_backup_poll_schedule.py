@@ -1,5 +1,6 @@
 """When a master polls, and what it concludes from the answers. tests/virtual/test_backup_poll.py has whole daemons."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -118,3 +119,24 @@ def test_a_host_that_stops_polling_forgets_the_answers(cause):
         master.needs_poll = False
     run(hosts, 6)
     assert (master.poll.backups, master.poll.changed_at) == ({}, None)
+
+
+def test_a_backup_answers_only_the_master_that_it_follows():
+    _, backup, other = hosts = settled(0, 50, 100)
+    for sender in hosts[0], other:
+        assert backup.poll.receive(sender.engine.sign_poll(1), address_of(sender.member.number))
+        assert len(backup.outbox) == 1
+
+
+def test_a_backup_without_an_address_of_its_own_is_named_by_its_id():
+    master, backup = (Host(member) for member in cluster(0, 100))
+    master.poll.tick()
+    backup.poll.receive(master.outbox.pop(), "0.0.0.0")
+    master.poll.receive(backup.outbox.pop(), "0.0.0.0")
+    assert master.failover() == ("0000000000000002", [])
+
+
+def test_a_database_whose_replicas_do_not_answer_may_still_have_a_backup():
+    (master,) = settled(0)
+    master.config = replace(master.config, health_checks=(SimpleNamespace(name="primary"),))
+    assert polled_status(master.config, master.poll, master.now()) == {"known": False, "successor": None, "faults": []}
