@@ -72,6 +72,16 @@ def test_both_sides_name_the_member_until_it_is_listed(world, mac):
     assert (len(world.masters()), [faults(host) for host in hosts]) == (1, [[], [], []])
 
 
+def test_a_new_member_that_is_listed_soon_is_never_a_fault(world):
+    a, b, c = hosts = start_with_unlisted_member(world)
+    world.run(1.5)
+    assert [faults(host) for host in hosts] == [[], [], []]
+    for host, other in (a, b), (b, a):
+        host.reload(unicast(host, other.address, c.address))
+    world.run(2)
+    assert [faults(host) for host in hosts] == [[], [], []]
+
+
 def test_a_known_member_that_returns_with_another_address_is_named(world):
     a, b = world.add_hosts(2)
     world.start_in_order(a.configure(unicast(a, b.address)), b.configure(unicast(b, a.address)))

@@ -168,6 +168,16 @@ def test_a_node_leaves_out_an_own_pod_that_kube_proxy_lacks(master, monkeypatch,
     assert served == is_served
 
 
+def test_a_new_pod_with_a_former_address_is_not_dropped_after_one_search(master, monkeypatch):
+    finished = iter([True, False, True])
+    monkeypatch.setattr(
+        ProxyReader, "poll", lambda _, pods, _now: Search(pods, frozenset()) if next(finished) else None
+    )
+    for web in frontend(), frontend("b"), frontend():
+        master.show(web, is_current=False)
+    assert master.own_pods == {"10.244.0.1"}
+
+
 def test_an_interrupted_search_neither_drops_an_own_pod_nor_brings_it_back(master, monkeypatch):
     def pods_after(*, finds, is_complete):
         monkeypatch.setattr(ProxyReader, "poll", lambda _, pods, _now: search(pods, finds, is_complete))
