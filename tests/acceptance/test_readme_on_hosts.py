@@ -11,6 +11,7 @@ from lab.hosts.network import Lab
 from lab.hosts.sidecar import VIP4
 from lab.hosts.systemd import Systemd
 from lab.machines.debian import debian
+from lab.machines.two_hosts import WITHOUT_MIRROR_AND_SSH
 from lab.traffic.prober import Prober
 from tools.release import write_host_packages
 
@@ -24,9 +25,7 @@ INSTALL_S = 120
 
 def paste(system, commands):
     """apt asks nothing, and the test copies the key itself, because the hosts have no SSH."""
-    return system.run(
-        "bash", "-ec", f'apt() {{ command apt --yes "$@"; }}; ssh() {{ :; }}; cd /\n{commands}', timeout_s=INSTALL_S
-    )
+    return system.run("bash", "-ec", f"{WITHOUT_MIRROR_AND_SSH}; cd /\n{commands}", timeout_s=INSTALL_S)
 
 
 def status(system):
