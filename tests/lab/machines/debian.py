@@ -19,6 +19,7 @@ def debian(release: str, *extra_packages: str) -> Path:
     extra_packages = ("python3-cryptography", *extra_packages)  # The package of kubecarp depends on it.
     name = "+".join((release, *extra_packages))
     kept = cache_folder(f"debian-{name}-{time.strftime('%G-%V')}")
+    kept.parent.mkdir(parents=True, exist_ok=True)
     with locked(cache_folder("debian.lock")):
         if not kept.exists():
             say(f"making a clean Debian {name} (once a week; a minute)")
