@@ -2,6 +2,7 @@
 
 import contextlib
 import socket
+import struct
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -76,6 +77,11 @@ def test_an_upgrade_and_a_rollback_leave_no_old_rule_and_keep_a_connection(lab, 
     def marks():
         return {line.split()[4] for line in routing() if "fwmark" in line}
 
+    def has_recorded_marks():
+        """A sidecar writes that file in the background, and its successor removes only the rules in it."""
+        recorded = b"".join(path.read_bytes() for path in member.state_dir.rglob("routes"))
+        return all(struct.pack("=I", int(mark, 16)) in recorded for mark in marks())
+
     start(old)
     assert member.agent("reload", document(GROUP))["ok"]
     member.wait_state("MASTER", 30)
@@ -87,6 +93,7 @@ def test_an_upgrade_and_a_rollback_leave_no_old_rule_and_keep_a_connection(lab, 
         server.settimeout(30)
         before, old_marks = routing(), marks()
         for tree, expected in ((TODAY, {"0xc0880001"} if index == 8 else old_marks), (old, old_marks)):
+            wait_until(has_recorded_marks, 30, "the sidecar has recorded its rules")
             with talking(client, server) as waits_s:
                 end(member)
                 start(tree)
