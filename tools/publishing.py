@@ -59,7 +59,7 @@ _END = "<!-- end -->\n"
 _BUILT = {
     "chart": """\
 There is no published image yet. In a clone, build one and push it to a registry from which your \
-nodes can pull:
+nodes can pull. Write the name of your registry instead of `registry.example.com`:
 
 ```
 docker build -t registry.example.com/kubecarp:VERSION .
