@@ -148,7 +148,8 @@ class TlsServer:
         """Break every connection."""
         for connection in list(self._open):
             with contextlib.suppress(OSError):
-                connection.shutdown(socket.SHUT_RDWR)
+                # The method of an SSLSocket also ends TLS, so its thread would read encrypted bytes.
+                socket.socket.shutdown(connection, socket.SHUT_RDWR)
 
     def _spawn(self, function: Callable[..., None], *arguments: Any) -> None:
         thread = threading.Thread(target=function, args=arguments, daemon=True)
