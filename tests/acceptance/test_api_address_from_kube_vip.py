@@ -81,9 +81,10 @@ def test_the_recovery_after_an_uninstallation_without_the_protection(cluster, ca
     print(f"\n{uninstall(cluster)}")
     wait_until(lambda: not cluster.holders(API_ADDRESS), READY_S, "the address is gone", 1)
     assert "--server https://NODE:6443" in attempt(cluster, "kubectl carp status")
-    status = attempt(cluster, adapt_to_lab(code_blocks(TROUBLESHOOTING, "kubectl does not reach the API")))
-    print(status)
-    assert "not installed" in status
+    status = adapt_to_lab(code_blocks(TROUBLESHOOTING, "kubectl does not reach the API"))
+    # The operator may lose its rights before it can release its Lease, which then has to expire.
+    wait_until(lambda: "not installed" in attempt(cluster, status), 60, "the status notices the uninstallation", 1)
+    print(attempt(cluster, status))
 
     began = time.monotonic()
     cluster.plane.paste(cluster.adapt(code_blocks(TROUBLESHOOTING, "If the chart or the group is gone")))
