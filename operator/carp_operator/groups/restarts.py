@@ -112,6 +112,7 @@ class Restarts:
             return given
         group = given.group.name
         entries = given.decision.entries
+        # The detour of an old release does not report its stop, so it would keep getting clients.
         needs_local_pods = bool(given.group.spread) and given.group.follows_pods
         kept = {
             name: last
@@ -134,7 +135,7 @@ def _backup_reports(carp_node: CarpNode) -> dict[str, GroupReport]:
 
 
 def _is_old_release(carp_node: CarpNode) -> bool:
-    """Return whether the node's detour would stop without telling the master."""
+    """Return whether the node's detour would stop without notifying the master."""
     return bool(_UP_TO_0_10.match(carp_node.agent_version))
 
 

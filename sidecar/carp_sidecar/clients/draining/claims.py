@@ -1,4 +1,4 @@
-"""Decides which host has a connection if two believe that they have it. It does no IO.
+"""Decides which host has a connection if two hosts report the same one. It does no IO.
 
 A host can miss the end of a connection, because it was restarting, or because the client sent
 nothing. If the client then reuses its source port at a later master, both hosts have a connection

@@ -107,6 +107,7 @@ class GroupDrainer(Drainer):
         self._passings = {}
         if not drains(member.config):
             return
+        # Set even without a draining, because the next takeover compares the claims with these.
         self._kept = Kept(member.table.all_keys())
         self._stepped_down_at = member.now()
         reason = role.must_not_drain or self._why_not_begin(role)

@@ -202,7 +202,7 @@ def test_the_grace_ends_when_the_node_is_taken_out_of_service(state):
     [("0.10.0", "Local", False), ("0.9.0", "Local", False), ("0.11.0", "Local", True), ("0.10.0", "Cluster", True)],
 )
 def test_a_stopped_node_of_an_old_release_loses_its_share_of_a_local_service(release, policy, is_listed):
-    """Its detour does not tell the master that it has stopped, and its host answers pings while it shuts down."""
+    """Its detour does not report its stop to the master, and its host answers pings while it shuts down."""
     cluster = ServiceWorld(nodes="abcdefghijk")
     for agent in cluster.agents.values():
         agent.version = release
