@@ -95,12 +95,11 @@ acceptance: export KUBECARP_FROM_SOURCE := 1
 acceptance: $(VENV)/.all programs cluster-programs ## run the long proofs: upgrades, kubeadm, old kernels, random faults (hours; PARTS=... selects)
 	@tests/setup.sh programs chromium qemu-system-x86_64 qemu-system-aarch64 cpio lintian ansible-playbook zsh curl cc
 	@tests/setup.sh mutate $(VENV)
-	-@$(PROVIDE) --all
 	@export KUBECARP_TEST_RESULTS=$$(mktemp); failed=; \
 		for part in $(or $(PARTS),$(ACCEPTANCE_PARTS)); do case $$part in \
 			hosts) $(RUN) --part acceptance $(PURE_LAYERS) $(HOST_LAYERS) ;; \
-			cluster) $(RUN) $(KUBE_LAYERS) ;; \
-			proofs) $(RUN) acceptance ;; \
+			cluster) $(PROVIDE) --all; $(RUN) $(KUBE_LAYERS) ;; \
+			proofs) $(PROVIDE) --all; $(RUN) acceptance ;; \
 			python) PYTHON=$(PY) .ci/with-python 3.14 check ;; \
 			chaos) PYTHONPATH=sidecar:tests $(PY) -m chaos.run ;; \
 			sweep) PYTHONPATH=sidecar:tests $(PY) -m chaos.run --sweep ;; \
