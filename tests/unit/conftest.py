@@ -27,11 +27,13 @@ _FAKE_FILES = {"etc/passwd": 0o644, "usr/bin/cat": 0o755, "usr/bin/sh": 0o755}
 
 @pytest.fixture(autouse=True)
 def _plain_machine(monkeypatch):
-    """There is no ~/.kube and no proxy, and `check` finds neither an installed unit nor interfaces."""
+    """Hide ~/.kube, proxies and KUBECARP_ variables. `check` finds neither an installed unit nor interfaces."""
     monkeypatch.setenv("HOME", "/nonexistent")
     for name in _PROXIES:
         monkeypatch.delenv(name, raising=False)
         monkeypatch.delenv(name.upper(), raising=False)
+    for name in [name for name in os.environ if name.startswith("KUBECARP_")]:
+        monkeypatch.delenv(name)
     monkeypatch.setattr("carp_sidecar.check.unit._unit_properties", dict)
     monkeypatch.setattr("carp_sidecar.check.command.read_links", lambda: None)
 
