@@ -115,6 +115,8 @@ def main() -> int:
         rows = load_rows(Path(results))
         if options.failed:
             rows.append(Row("other", failures=[options.failed]))
+        if not rows:  # Only programs with their own report have run, such as the chaos run.
+            return 0
     else:
         if not options.layers or not set(options.layers) <= {"static", *LAYERS}:
             parser.error(f"name one or more of these layers: static, {', '.join(LAYERS)}")

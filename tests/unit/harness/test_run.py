@@ -87,6 +87,13 @@ def test_the_summary_adds_up_all_runs(tmp_path, monkeypatch, capsys, broken, las
     assert lines[-4:] == ["7.0 s  test_b", "1.0 s  test_a", "", last_line]
 
 
+def test_there_is_no_summary_if_no_layer_has_run(tmp_path, monkeypatch, capsys):
+    (tmp_path / "results").touch()
+    monkeypatch.setenv(run.RESULTS, str(tmp_path / "results"))
+    monkeypatch.setattr(sys, "argv", ["run.py", "--summary", "--failed", ""])
+    assert (run.main(), capsys.readouterr().out) == (0, "")
+
+
 def test_only_folders_that_exist_and_that_the_tests_do_not_need_are_hidden(tmp_path, monkeypatch):
     (tmp_path / "srv").mkdir()
     (tmp_path / "mnt").mkdir()
