@@ -103,6 +103,11 @@ FAULTS: dict[str, Fault] = {
 """A group without a virtual MAC has no device, so `device`, `device-down` and `refuse` delete one of its addresses
 instead.
 """
+_BEYOND_THE_FENCE = ("sysctls", "stop", "starve", "kill-both")
+"""A round gives a host at most one of these faults.
+
+Only a running sidecar can restore arp_ignore. docs/reference/election.md lists that among the limits of the fence.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +187,8 @@ def make_round(options: Options, hosts: int, number: int) -> Round:
             if fault.kind in (Kind.PROCESS, Kind.DEVICE)
             else {(fault.kind, -1)}
         )
+        if word in _BEYOND_THE_FENCE:
+            places |= {(Kind.PROCESS, victim, "fence") for victim in victims}
         lasts_s = fault.shortest_s * (fault.longest_s / fault.shortest_s) ** draw.random() if fault.shortest_s else 0.0
         strike = Strike(
             word, victims, round(draw.uniform(FIRST_S, LAST_S), 3), round(lasts_s, 3), round(draw.random(), 4)

@@ -50,6 +50,16 @@ def test_an_interface_that_is_pulled_out_is_not_at_the_same_time_the_one_that_lo
         assert not pulled & {victim for one in strikes if one.word != "unplug" for victim in one.victims}
 
 
+def test_sysctls_change_only_where_a_sidecar_or_its_guardian_can_react() -> None:
+    options = Options(seed=1, words=("sysctls", "stop", "starve", "kill-both", "kill"))
+    companions = set()
+    for number in range(300):
+        strikes = make_round(options, 3, number).strikes
+        changed = [one.victims for one in strikes if one.word == "sysctls"]
+        companions |= {one.word for one in strikes if one.victims in changed}
+    assert companions == {"sysctls", "kill"}
+
+
 def test_times_are_within_what_a_fault_may_last() -> None:
     for seed in SEEDS:
         for strike in make_round(Options(seed=seed), 4, 3).strikes:
