@@ -20,8 +20,8 @@ from carp_common.times import read_time, write_time
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
 from lab.hosts.pod import AGENT
-from lab.hosts.sidecar import KEY, VIP4
-from lab.kube.cluster import ROOT, Cluster, KubeMember
+from lab.hosts.sidecar import ENVIRONMENT, KEY, VIP4
+from lab.kube.cluster import Cluster, KubeMember
 from lab.kube.control_plane import ControlPlane
 from lab.kube.groups import CARP_NODE
 from lab.kube.kube_client import LONG_S, Json, KubeClient
@@ -169,7 +169,7 @@ def test_memory_of_a_node_stays_within_its_limit(
     member.stop_agent()
     member.start_agent("--detour-folder", "/var/lib/kubecarp/agent")
     detour = [sys.executable, "-m", "carp_detour", "run", f"--folder={member.sidecar.agent_folder}"]
-    member.host.namespace.start(detour, member.log_path.with_name("detour.log"), {"PYTHONPATH": str(ROOT / "sidecar")})
+    member.host.namespace.start(detour, member.log_path.with_name("detour.log"), ENVIRONMENT)
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
     wait_state(cluster.api, "a", "Master")
     wait_status(cluster.api, "a", lambda status: "detour" in status, "has a detour")

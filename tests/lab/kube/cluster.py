@@ -20,6 +20,7 @@ import yaml
 from lab.hosts.namespace import COMMAND_TIMEOUT_S, LabError
 from lab.hosts.network import Host, Lab
 from lab.hosts.pod import FedSidecar
+from lab.hosts.sidecar import ENVIRONMENT
 from lab.kube.control_plane import PORT, ControlPlane
 from lab.kube.groups import CARP_NODE
 from lab.kube.kube_client import Json
@@ -79,11 +80,7 @@ class KubeMember:
     def start_agent(self, *arguments: str) -> "KubeMember":
         argv = [sys.executable, "-m", "carp_agent", "run", "--node", self.host.name, *arguments]
         folders = [str(self.sidecar.state_dir), str(self.directory / "run"), str(self._credentials)]
-        environment = {
-            "PYTHONPATH": str(ROOT / "sidecar"),
-            "KUBERNETES_SERVICE_HOST": "10.77.0.250",
-            "KUBERNETES_SERVICE_PORT": str(PORT),
-        }
+        environment = ENVIRONMENT | {"KUBERNETES_SERVICE_HOST": "10.77.0.250", "KUBERNETES_SERVICE_PORT": str(PORT)}
         self._agent = self.host.namespace.start(
             ["unshare", "--mount", sys.executable, str(AS_AGENT), *folders, *argv], self.log_path, environment
         )
