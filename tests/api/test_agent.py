@@ -4,6 +4,7 @@ cluster.
 The tests write the CarpNodes in the place of the operator.
 """
 
+import compileall
 import signal
 import stat
 import sys
@@ -20,7 +21,7 @@ from carp_common.times import read_time, write_time
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
 from lab.hosts.pod import AGENT
-from lab.hosts.sidecar import ENVIRONMENT, KEY, VIP4
+from lab.hosts.sidecar import ENVIRONMENT, KEY, SOURCES, VIP4
 from lab.kube.cluster import Cluster, KubeMember
 from lab.kube.control_plane import ControlPlane
 from lab.kube.groups import CARP_NODE
@@ -161,8 +162,15 @@ def test_a_carp_node_entry_reaches_the_wire_and_is_reported_back(cluster: Cluste
     assert KEY not in member.agent_log()
 
 
+@pytest.fixture(scope="module")
+def _byte_code():
+    """Compile the sources, as the image does. A program that compiles them itself keeps about 1 MB more."""
+    assert compileall.compile_dir(SOURCES, quiet=1)
+
+
 @pytest.mark.acceptance
 @pytest.mark.timing
+@pytest.mark.usefixtures("_byte_code")
 def test_memory_of_a_node_stays_within_its_limit(
     cluster: Cluster, member: KubeMember, record_property: Callable[[str, object], None]
 ) -> None:
