@@ -8,6 +8,7 @@ import compileall
 import signal
 import stat
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from functools import cache, partial
@@ -28,13 +29,17 @@ from lab.kube.groups import CARP_NODE
 from lab.kube.kube_client import LONG_S, Json, KubeClient
 from lab.kube.operator_process import NAMESPACE
 from lab.kube.sealing import seal_keys
+from lab.released import RELEASES, unpack
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 
 MEMORY_LIMIT_KB = 41 * 1024
 """Resident in the agent, with the watches for the detour."""
-NODE_MEMORY_LIMIT_KB = 72 * 1024
-"""Anonymous memory of all four processes of the default pod."""
+NODE_MEMORY_GROWTH = 1.02
+"""The anonymous memory of the default pod, as a multiple of that of the last release.
+
+A fixed limit would depend on how Python was built, which makes a difference of 1 MB even within one version.
+"""
 IDLE_CPU_LIMIT = 0.005
 """Share of a core."""
 ROUNDS = 3
@@ -162,33 +167,45 @@ def test_a_carp_node_entry_reaches_the_wire_and_is_reported_back(cluster: Cluste
     assert KEY not in member.agent_log()
 
 
-@pytest.fixture(scope="module")
-def _byte_code():
-    """Compile the sources, as the image does. A program that compiles them itself keeps about 1 MB more."""
-    assert compileall.compile_dir(SOURCES, quiet=1)
-
-
 @pytest.mark.acceptance
 @pytest.mark.timing
-@pytest.mark.usefixtures("_byte_code")
-def test_memory_of_a_node_stays_within_its_limit(
-    cluster: Cluster, member: KubeMember, record_property: Callable[[str, object], None]
-) -> None:
-    member.stop_agent()
-    member.start_agent("--detour-folder", "/var/lib/kubecarp/agent")
-    detour = [sys.executable, "-m", "carp_detour", "run", f"--folder={member.sidecar.agent_folder}"]
-    member.host.namespace.start(detour, member.log_path.with_name("detour.log"), ENVIRONMENT)
+def test_memory_of_a_node_stays_within_its_limit(cluster, member, monkeypatch, record_property):
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
-    wait_state(cluster.api, "a", "Master")
-    wait_status(cluster.api, "a", lambda status: "detour" in status, "has a detour")
-    wait_until(lambda: "serving /metrics" in member.sidecar.log(), LONG_S, "everything is loaded")
-    resident = {pid: int(status_of(pid, "VmRSS").split()[0]) for pid in member.host.namespace.processes()}
-    record_property("agent_rss_kb", resident[member.agent_pid])
-    node_kb = sum(anonymous_kb(pid) for pid in resident)
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        Path(folder).chmod(0o755)  # The agent runs as another user.
+        released_kb = pod_memory_kb(member, unpack(RELEASES[-1], Path(folder)) / "sidecar", monkeypatch)
+        node_kb = pod_memory_kb(member, SOURCES, monkeypatch)
+    record_property("agent_rss_kb", member.agent_memory_kb())
     record_property("node_anonymous_kb", node_kb)
-    assert len(resident) == 4, "agent, detour, sidecar and its guardian"
-    assert resident[member.agent_pid] <= MEMORY_LIMIT_KB
-    assert node_kb <= NODE_MEMORY_LIMIT_KB
+    record_property("released_anonymous_kb", released_kb)
+    assert member.agent_memory_kb() <= MEMORY_LIMIT_KB
+    assert node_kb <= NODE_MEMORY_GROWTH * released_kb
+
+
+def pod_memory_kb(member, sources, monkeypatch):
+    """Restart the programs of the default pod from these sources, and return their anonymous memory."""
+    assert compileall.compile_dir(sources, quiet=1)  # As in the image. Compiling at the start costs 1 MB each.
+    monkeypatch.setitem(ENVIRONMENT, "PYTHONPATH", str(sources))
+    member.stop_agent()
+    member.sidecar.stop()
+    member.sidecar.start()
+    member.start_agent("--detour-folder", "/var/lib/kubecarp/agent")
+    argv = [sys.executable, "-m", "carp_detour", "run", f"--folder={member.sidecar.agent_folder}"]
+    detour = member.host.namespace.start(argv, member.log_path.with_name("detour.log"), ENVIRONMENT)
+    member.sidecar.wait_state("MASTER")
+    processes = member.host.namespace.processes()
+    assert len(processes) == 4, "agent, detour, sidecar and its guardian"
+
+    def settled_kb():
+        before_kb = sum(map(anonymous_kb, processes))
+        time.sleep(5)  # The programs load some modules only seconds after their start.
+        after_kb = sum(map(anonymous_kb, processes))
+        return after_kb if after_kb - before_kb < 100 else 0
+
+    total_kb = wait_until(settled_kb, LONG_S, "everything is loaded")
+    detour.terminate()
+    detour.wait(LONG_S)
+    return total_kb
 
 
 def anonymous_kb(pid: int) -> int:
