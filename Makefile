@@ -10,7 +10,10 @@ UPSTREAM := KUBECARP_FROM_SOURCE= PYTHONPATH=operator:sidecar:tests $(PY) -m ups
 PURE_LAYERS := unit simulation virtual
 HOST_LAYERS := fuzz netns interop
 KUBE_LAYERS := api chart cluster
-ACCEPTANCE_PARTS := hosts cluster proofs python chaos sweep upstream
+ACCEPTANCE_PARTS := hosts cluster upgrades traffic proofs python chaos sweep upstream
+# Half of the tests in tests/acceptance run alone, which takes too long for one job. `proofs` has the files that these two leave.
+UPGRADE_FILES := test_upgrade_ or test_migration.py
+TRAFFIC_FILES := test_egress.py or test_ingress or never_worse.py or test_node_port_addresses.py
 CNI_OPTIONS := --cni="$(CNI)" --cni-folder="$(CNI_FOLDER)"
 
 # Python was upgraded if its packages are gone. Everything is installed again then.
@@ -99,7 +102,9 @@ acceptance: $(VENV)/.all programs cluster-programs ## run the long proofs: upgra
 		for part in $(or $(PARTS),$(ACCEPTANCE_PARTS)); do case $$part in \
 			hosts) $(RUN) --part acceptance $(PURE_LAYERS) $(HOST_LAYERS) ;; \
 			cluster) $(PROVIDE) --all; $(RUN) $(KUBE_LAYERS) ;; \
-			proofs) $(PROVIDE) --all; $(RUN) acceptance ;; \
+			upgrades) $(PROVIDE) --all; $(RUN) acceptance --only '$(UPGRADE_FILES)' ;; \
+			traffic) $(PROVIDE) --all; $(RUN) acceptance --only '$(TRAFFIC_FILES)' ;; \
+			proofs) $(PROVIDE) --all; $(RUN) acceptance --only 'not ($(UPGRADE_FILES) or $(TRAFFIC_FILES))' ;; \
 			python) PYTHON=$(PY) .ci/with-python 3.14 check ;; \
 			chaos) PYTHONPATH=sidecar:tests $(PY) -m chaos.run ;; \
 			sweep) PYTHONPATH=sidecar:tests $(PY) -m chaos.run --sweep ;; \

@@ -13,8 +13,10 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -105,6 +107,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("layers", nargs="*", metavar="LAYER", help=f"static, {', '.join(LAYERS)}")
     parser.add_argument("--part", choices=PARTS, default="all", help="which tests of the layers run (default: all)")
+    parser.add_argument("--only", default="", metavar="EXPRESSION", help="select tests by name, like -k of pytest")
     parser.add_argument("--summary", action="store_true", help=f"run nothing, and report the results in ${RESULTS}")
     parser.add_argument("--failed", metavar="COMMAND", help="with --summary: a command that failed and left no results")
     options = parser.parse_args()
@@ -121,7 +124,7 @@ def main() -> int:
         if not options.layers or not set(options.layers) <= {"static", *LAYERS}:
             parser.error(f"name one or more of these layers: static, {', '.join(LAYERS)}")
         try:
-            rows = run_layers(options.layers, options.part)
+            rows = run_layers(options.layers, options.part, options.only)
         except KeyboardInterrupt:
             return 130
         if results:
@@ -131,7 +134,7 @@ def main() -> int:
     return 1 if any(row.failures for row in rows) else 0
 
 
-def run_layers(layers: list[str], part: str) -> list[Row]:
+def run_layers(layers: list[str], part: str, only: str) -> list[Row]:
     """Run the layers, and the static checks beside them."""
     # The tests start a thousand programs, and without byte code each start would compile them again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -145,19 +148,20 @@ def run_layers(layers: list[str], part: str) -> list[Row]:
             checks = {
                 name: threads.submit(run_check, command) for name, command in STATIC.items() if "static" in layers
             }
-            rows = run_side_by_side(others, waiting, part) if others else [run_layer(name, part) for name in waiting]
+            run = partial(run_layer, part=part, only=only)
+            rows = run_side_by_side(others, waiting, run) if others else [run(name) for name in waiting]
             return [static_row(checks), *rows] if checks else rows
     finally:
         subprocess.run(["tests/setup.sh", "owner"], cwd=ROOT, timeout=LIMIT_S, check=False)
 
 
-def run_side_by_side(foreground: list[str], background: list[str], part: str) -> list[Row]:
+def run_side_by_side(foreground: list[str], background: list[str], run: Callable[..., Row]) -> list[Row]:
     """Run two sequences of layers at the same time. The output of the second one appears at the end."""
     with tempfile.TemporaryFile("a+", errors="replace") as output:
         thread = ThreadPoolExecutor(max_workers=1)
         try:
-            futures = [thread.submit(run_layer, name, part, output) for name in background]
-            rows = [run_layer(name, part) for name in foreground]
+            futures = [thread.submit(run, name, output=output) for name in background]
+            rows = [run(name) for name in foreground]
             return rows + [future.result() for future in futures]
         finally:
             thread.shutdown(cancel_futures=True)  # After Ctrl-C, no further layer starts.
@@ -200,7 +204,7 @@ def run_check(command: list[str]) -> tuple[str, str, float]:
     return ("failed" if done.returncode else ""), done.stdout, time.monotonic() - started
 
 
-def run_layer(name: str, part: str = "all", output: IO[str] | None = None) -> Row:
+def run_layer(name: str, part: str = "all", only: str = "", output: IO[str] | None = None) -> Row:
     """Run one part of one folder of tests. The part may be empty, but the folder may not."""
     row = Row(name if part in ("quick", "all") else f"{name} ({part})")
     heading(row.name, output)
@@ -210,7 +214,7 @@ def run_layer(name: str, part: str = "all", output: IO[str] | None = None) -> Ro
     if has_many_workers and not (ROOT / "tests" / name / "__pycache__").exists():
         collect(name)  # In a new checkout, every worker would otherwise compile the same modules.
     for options in LAYERS[name].runs(part):
-        run_pytest(name, row, options, limit_s, output)
+        run_pytest(name, row, [*options, "-k", only] if only else options, limit_s, output)
     if not row.durations and not row.failures and not collect(name):
         row.failures.append(f"there are no tests in tests/{name}")
     row.seconds = time.monotonic() - started

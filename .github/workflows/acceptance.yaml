@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [hosts, cluster, proofs, python, chaos, sweep, upstream]
+        part: [hosts, cluster, upgrades, traffic, proofs, python, chaos, sweep, upstream]
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     steps:

@@ -24,10 +24,10 @@ def test_is_known_to_fail(): assert False
 def run_source(tmp_path, monkeypatch):
     """Runs a real pytest on a layer that has one file."""
 
-    def run_layer(source, part="all"):
+    def run_layer(source, part="all", only=""):
         (tmp_path / "tests/small").mkdir(parents=True)
         (tmp_path / "tests/small/test_it.py").write_text(source)
-        return run.run_layer("small", part)
+        return run.run_layer("small", part, only)
 
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.setattr(run, "ROOT", tmp_path)
@@ -40,6 +40,12 @@ def test_each_outcome_is_counted_as_what_it_is(run_source):
     row = run_source(EVERY_OUTCOME)
     assert (row.passed, row.expected_failures, row.skips) == (1, 1, ["no such program"])
     assert [failure.rpartition("::")[2] for failure in row.failures] == ["test_fails"]
+
+
+@pytest.mark.slow
+def test_an_expression_selects_tests_by_name(run_source):
+    row = run_source(EVERY_OUTCOME, only="passes or skips")
+    assert (row.passed, len(row.skips), row.failures) == (1, 1, [])
 
 
 @pytest.mark.slow
@@ -61,17 +67,16 @@ def test_an_unusual_end_of_a_layer(run_source, source, fails):
     assert bool(run_source(source, "quick").failures) == fails
 
 
-def test_layers_with_namespaces_run_beside_the_others_and_keep_their_output_together(monkeypatch, capsys):
+def test_layers_with_namespaces_run_beside_the_others_and_keep_their_output_together(capsys):
     both_run = threading.Barrier(2, timeout=60)
 
-    def run_layer(name, part, output=None):
+    def run_layer(name, output=None):
         print(name, "begins", file=output)
         both_run.wait()
         print(name, "ends", file=output)
         return Row(name)
 
-    monkeypatch.setattr(run, "run_layer", run_layer)
-    assert [row.name for row in run.run_side_by_side(["unit"], ["netns"], "quick")] == ["unit", "netns"]
+    assert [row.name for row in run.run_side_by_side(["unit"], ["netns"], run_layer)] == ["unit", "netns"]
     assert capsys.readouterr().out.splitlines() == ["unit begins", "unit ends", "netns begins", "netns ends"]
 
 
