@@ -151,7 +151,8 @@ def test_ports_can_be_reused_at_100_connections_a_second_for_each_node(lab, node
 
     client.call(make_requests)
     assert len(ports) / (time.monotonic() - began) > 0.98 * rate, "the machine is too busy for this rate"
-    assert nodes.rules("b").count("expires") < 400, "kube-proxy reads every element in each sync"
+    # A closed connection stays in one set for 2 s, and in three others for 0.7 s. That makes 410 elements.
+    assert nodes.rules("b").count("expires") < 500, "kube-proxy reads every element in each sync"
     scale(nodes, "ac")
     time.sleep(CLOSING_S)
     reused = [nodes.enter_context(connect_through_nat(client, VIP4, port)) for port in ports[::100]]
