@@ -4,6 +4,7 @@ import contextlib
 import json
 import re
 import time
+from functools import partial
 
 import pytest
 
@@ -218,12 +219,17 @@ def a_firewall_drops_forwarded_packets(cluster, master):
         yield "doctor", f"{ADDRESS}:80 does not answer .* the firewall of {master.name}"
 
 
-def kube_proxy_restarts_after_its_table_was_flushed(cluster, master):
-    """It leaves the chains of the endpoints empty."""
-    with without_rules(cluster, master, "nft", "flush table ip kube-proxy"):
-        restart_kube_proxy(master)
-        wait_until(lambda: "vmap" in master.run("nft", "list chain ip kube-proxy services"), READY_S, "rules", 0.2)
-        yield "status", f"{master.name} cannot reach the pods: kube-proxy runs, but has no rules"
+def the_chains_of_the_endpoints_are_empty(cluster, master):
+    """kube-proxy 1.34 leaves them empty if it restarts after a flush.
+
+    Version 1.37 fills them again, and has such chains only for a Service with affinity.
+    """
+    list_rules = partial(master.run, "nft", "list table ip kube-proxy")
+    with edited_service(cluster, sessionAffinity="ClientIP", sessionAffinityConfig=None):
+        wait_until(lambda: "@affinity-" in list_rules(), READY_S, "kube-proxy has the affinity", 0.2)
+        flushes = [f"flush chain ip kube-proxy {name}" for name in re.findall(r"chain (endpoint-\S+)", list_rules())]
+        with without_rules(cluster, master, "nft", "; ".join(flushes)):
+            yield "status", f"{master.name} cannot reach the pods: kube-proxy runs, but has no rules"
 
 
 def the_detour_hangs(cluster, master):
@@ -266,7 +272,7 @@ BREAKS = [
     a_service_asks_for_an_address_outside_the_pool,
     forwarding_is_switched_off,
     a_firewall_drops_forwarded_packets,
-    kube_proxy_restarts_after_its_table_was_flushed,
+    the_chains_of_the_endpoints_are_empty,
     the_detour_hangs,
     pings_are_dropped,
     iptables_are_flushed,
