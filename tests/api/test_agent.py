@@ -169,21 +169,22 @@ def test_a_carp_node_entry_reaches_the_wire_and_is_reported_back(cluster: Cluste
 
 @pytest.mark.acceptance
 @pytest.mark.timing
-def test_memory_of_a_node_stays_within_its_limit(cluster, member, monkeypatch, record_property):
+def test_memory_of_a_node_stays_within_its_limit(cluster, monkeypatch, record_property):
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:
         Path(folder).chmod(0o755)  # The agent runs as another user.
-        released_kb = pod_memory_kb(member, unpack(RELEASES[-1], Path(folder)) / "sidecar", monkeypatch)
-        node_kb = pod_memory_kb(member, SOURCES, monkeypatch)
-    record_property("agent_rss_kb", member.agent_memory_kb())
+        released_kb, _ = pod_memory_kb(cluster, unpack(RELEASES[-1], Path(folder)) / "sidecar", monkeypatch)
+        node_kb, agent_kb = pod_memory_kb(cluster, SOURCES, monkeypatch)
+    record_property("agent_rss_kb", agent_kb)
     record_property("node_anonymous_kb", node_kb)
     record_property("released_anonymous_kb", released_kb)
-    assert member.agent_memory_kb() <= MEMORY_LIMIT_KB
+    assert agent_kb <= MEMORY_LIMIT_KB
     assert node_kb <= NODE_MEMORY_GROWTH * released_kb
 
 
-def pod_memory_kb(member, sources, monkeypatch):
-    """Restart the programs of the default pod from these sources, and return their anonymous memory."""
+def pod_memory_kb(cluster, sources, monkeypatch):
+    """Restart the default pod from these sources. Return its anonymous memory, and the agent's resident memory."""
+    member = cluster["a"]
     assert compileall.compile_dir(sources, quiet=1)  # As in the image. Compiling at the start costs 1 MB each.
     monkeypatch.setitem(ENVIRONMENT, "PYTHONPATH", str(sources))
     member.stop_agent()
@@ -193,6 +194,8 @@ def pod_memory_kb(member, sources, monkeypatch):
     argv = [sys.executable, "-m", "carp_detour", "run", f"--folder={member.sidecar.agent_folder}"]
     detour = member.host.namespace.start(argv, member.log_path.with_name("detour.log"), ENVIRONMENT)
     member.sidecar.wait_state("MASTER")
+    member.sidecar.wait_logged("serving /metrics", LONG_S)
+    wait_status(cluster.api, "a", lambda status: "detour" in status, "has a detour")
     processes = member.host.namespace.processes()
     assert len(processes) == 4, "agent, detour, sidecar and its guardian"
 
@@ -203,9 +206,10 @@ def pod_memory_kb(member, sources, monkeypatch):
         return after_kb if after_kb - before_kb < 100 else 0
 
     total_kb = wait_until(settled_kb, LONG_S, "everything is loaded")
+    agent_kb = member.agent_memory_kb()
     detour.terminate()
     detour.wait(LONG_S)
-    return total_kb
+    return total_kb, agent_kb
 
 
 def anonymous_kb(pid: int) -> int:

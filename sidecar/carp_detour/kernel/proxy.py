@@ -110,7 +110,7 @@ def _has_nftables_rules(netfilter: Netfilter, family: int) -> bool | None:
     )
     if is_flushed:
         return False
-    # A kube-proxy that restarts after a flush fills all chains but those of the existing endpoints.
+    # If kube-proxy 1.34 restarts after a flush, the chains of existing endpoints stay empty.
     endpoint = _oldest_endpoint_chain(netfilter, table)
     return not (endpoint and _is_empty(netfilter, table, endpoint))
 
