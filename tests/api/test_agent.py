@@ -201,7 +201,7 @@ def pod_memory_kb(cluster, sources, monkeypatch):
 
     def settled_kb():
         before_kb = sum(map(anonymous_kb, processes))
-        time.sleep(5)  # The programs load some modules only seconds after their start.
+        time.sleep(5)  # A program that is still starting would grow in this time.
         after_kb = sum(map(anonymous_kb, processes))
         return after_kb if after_kb - before_kb < 100 else 0
 
