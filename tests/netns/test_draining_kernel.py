@@ -272,6 +272,24 @@ def test_a_refused_route_is_reported_once_and_added_when_the_kernel_accepts_it(l
     assert caplog.text.count("connections cannot drain") == 1
 
 
+def test_rules_are_pending_until_the_kernel_has_accepted_or_refused_them(lab, monkeypatch):
+    def refuse(*_):
+        raise OSError(22, "Invalid argument")
+
+    async def work(kernel):
+        first, second = (Passed((packed("10.77.1.1"),), packed(host)) for host in ("10.77.0.2", "10.77.0.3"))
+        kernel.set("first", first)
+        assert kernel.is_pending(first)
+        await kernel.settle()
+        assert (kernel.is_pending(first), kernel.is_pending(second)) == (False, True)
+        monkeypatch.setattr(rules, "build", refuse)
+        kernel.set("second", second)
+        await until(lambda: not kernel.is_pending(second))
+        assert kernel.problem
+
+    with_kernel(lab["a"], work)
+
+
 def test_a_refusal_has_the_error_number_of_the_kernel(lab):
     without_lifetime = routes.encode_loopback_add(ip_address("10.77.1.9"), 0)
     with pytest.raises(OSError, match="Errno 22"):

@@ -24,7 +24,7 @@ from lab.hosts.draining import (
 )
 from lab.hosts.namespace import wait_until
 from lab.hosts.short_faults import pause
-from lab.hosts.sidecar import STEADY, VIP4, group, hand_over, wait_master
+from lab.hosts.sidecar import ENVIRONMENT, STEADY, VIP4, group, hand_over, wait_master
 from lab.released import unpack
 from lab.sampling import in_ci
 from lab.traffic import answering
@@ -488,6 +488,31 @@ def test_a_reload_that_adds_an_address_or_changes_the_limit_resets_no_connection
         time.sleep(2)
     assert {client.outcome for client in silent} == {"hangs"}, "all still wait for their server"
     wait_draining(a, "Draining", connections=3, reset=0)
+
+
+SLOW_NFTABLES = """
+import threading, time
+from carp_common.kernel.netfilter import Netfilter
+
+def commit_slowly(netfilter, messages, commit=Netfilter.commit):
+    if threading.current_thread().name.startswith("draining-rules"):
+        time.sleep(1.5)
+    commit(netfilter, messages)
+
+Netfilter.commit = commit_slowly
+"""
+
+
+def test_a_new_master_resets_nothing_while_it_is_slow_to_write_its_rules(lab, clients, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text(SLOW_NFTABLES)
+    a, b = start(lab, **PATIENT)
+    b.stop()
+    b.start(under=["env", f"PYTHONPATH={tmp_path}:{ENVIRONMENT['PYTHONPATH']}"])
+    wait_in_ruleset(b.host, "table ip6 kubecarp-draining")
+    old = connect(clients)
+    wait_copied(b, 4)
+    hand_over(a, b)
+    assert answers(old) == "aaAA"
 
 
 @pytest.mark.timing

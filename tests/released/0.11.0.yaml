@@ -877,4 +877,4 @@ stored:
         resourceVersion: '6'
       data: {key-1: MDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMQ==, sign: a2V5LTE=}
   private.key: 000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f
-  sealed keys: {version: 9e76a6c71fceec5c, sealed: FS3A34U3wjWS2X0ZDOYYclcLLLPK03zfc7OhVOxRKBy7VXY1pVGebe9ZeJ2YgzT6oNWn9EgPu4uRp2NOJtw3iV2uGYglqvJRcSBZ0GOUuEcMxViSYatKK6Kdc2H5sZ3YQdTOn4M4Tx+sFLAwPgPy8WLiCcWxVIGWFmUlicpV+elcqGlXY1OfwQ==}
+  sealed keys: {version: 9e76a6c71fceec5c, sealed: pM2zFGN9BH5u8rbnjJ+87+Cetb0MTtAeqcZ6I3OYmCqaccmzottTi44OyKQrnSvO0RkOXkDgbDSOLdzA0PVwKGqJGZaycAMmjinOzVoHVP3+smt94kTRv0TIqBk+SqkaZrHa9bn9S6J9Qq74aCcssEkNjndMqn2aPCLXadLNoRqLVqoTW7o1PQ==}

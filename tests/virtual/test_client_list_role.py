@@ -1,6 +1,7 @@
 """What the daemon tells the client list about the role of its host."""
 
 import asyncio
+import math
 from ipaddress import ip_address
 
 import pytest
@@ -236,6 +237,9 @@ class KernelWithOneSocket:
     def set(self, owner, desired):
         pass
 
+    def is_pending(self, desired):
+        return False
+
     def why_cannot_serve(self, addresses):
         return ""
 
@@ -271,6 +275,41 @@ def test_the_status_follows_a_draining_from_the_handover_to_the_last_connection(
     host_io.sockets.clear()
     world.run(1)
     assert (shown(a), a.group()["draining"]["reset"]) == (("Idle", 0, []), 0)
+
+
+@pytest.mark.parametrize("has_client_list", [True])
+@pytest.mark.parametrize("writing_s, hold_s", [(0.1, 1), (1.5, 1.5), (math.inf, 2.4)])
+def test_a_new_master_holds_its_resets_until_it_has_the_rules_or_the_former_master_gives_up(
+    world, monkeypatch, writing_s, hold_s
+):
+    host_io = KernelWithOneSocket()
+    for name in ("DrainKernel", "Census", "Prober"):
+        monkeypatch.setattr(draining_service, name, lambda *_: host_io)
+    a, b = world.start_group(2, drain_for="1m")
+    world.run(2)
+    written_at = world.now + writing_s
+    host_io.is_pending = lambda _: world.now < written_at
+    host_io.returns = lambda _: asyncio.sleep(0.4, world.now >= written_at)
+    a.request("handover")
+    world.run(hold_s - 0.07)
+    assert b.group()["hold_s"] == 1
+    world.run(0.14)
+    assert b.group()["hold_s"] == 0
+
+
+@pytest.mark.parametrize("has_client_list", [True])
+def test_a_late_request_of_a_former_master_begins_no_hold(world, monkeypatch):
+    """Otherwise a lost connection of this master would get no reset in that time."""
+    host_io = KernelWithOneSocket()
+    for name in ("DrainKernel", "Census", "Prober"):
+        monkeypatch.setattr(draining_service, name, lambda *_: host_io)
+    a, b = world.start_group(2, drain_for="1m")
+    world.run(2)
+    a.request("handover")
+    world.run(2)
+    host_io.is_pending = lambda _: True
+    b.request("demote", amount=1)
+    assert (b.group()["state"], b.group()["hold_s"]) == ("MASTER", 0)
 
 
 @pytest.mark.parametrize("has_client_list", [True])

@@ -140,6 +140,10 @@ class GroupClients:
         """Return the evidence on whether this master is cut off from clients and other hosts."""
         return self._phase.turnout() if isinstance(self._phase, Master) else Turnout()
 
+    def is_about_to_pass(self) -> bool:
+        """Return whether this master is still writing rules that a former master has asked for."""
+        return self._member.drainer.is_about_to_pass()
+
     def connections(self) -> list[bytes]:
         """Return the keys of all connections in the list."""
         return self._member.table.all_keys()

@@ -136,6 +136,10 @@ class Drainer:
         """Return whether this former master still serves its connections at a virtual IP."""
         return False
 
+    def is_about_to_pass(self) -> bool:
+        """Return whether this master is still writing rules that a former master has asked for."""
+        return False
+
     def take_over(self) -> None:
         """Note that this member has become master."""
 

@@ -141,6 +141,11 @@ class SilentClients:
         group = self._groups.get(name)
         return group.turnout() if group else Turnout()
 
+    def is_about_to_pass(self, name: str) -> bool:
+        """Return whether the group is still writing rules that a former master has asked for."""
+        group = self._groups.get(name)
+        return group is not None and group.is_about_to_pass()
+
     def wake(
         self, addresses: Sequence[IPv4Address | IPv6Address]
     ) -> list[IPv4Address | IPv6Address]:

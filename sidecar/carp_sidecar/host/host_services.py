@@ -78,6 +78,8 @@ class HostServices:
     """What the current round of ticks has read from the kernel. It is outdated at other times."""
     needs_backup_poll: Callable[[str], bool] = lambda _name: False
     """Returns whether the master of the named group can learn of its backups only by a poll."""
+    is_about_to_pass: Callable[[str], bool] = lambda _name: False
+    """Returns whether the named group is still writing the rules for a former master's draining."""
     rush: Rush = field(init=False)
     """Keeps work out of ``idle_queue`` while groups replace a dead host."""
 

@@ -35,7 +35,7 @@ _HANDSHAKE_S = 1.0
 Until then, a count of 0 connections does not end the draining.
 """
 _RULES_LIMIT_S = 0.2
-"""How long the first request waits for this host's rules. The master delays resets for only 1 s."""
+"""How long the first request may wait for this host's rules. The master waits for only 1 s."""
 _PAUSE_S = 0.2
 """If a round of probes ends this much too late, this host has been paused."""
 _MAX_TESTED_LISTENERS = 16
@@ -56,6 +56,7 @@ class Drain:
     """Serves a former master's open connections of one address family, until they end.
 
     ``own`` is this host's address, and ``send`` sends a message to the current master.
+    ``others_drain`` says whether earlier masters still serve connections too.
     """
 
     def __init__(
@@ -65,6 +66,8 @@ class Drain:
         own: bytes,
         send: Callable[[Message], None],
         shared: Shared,
+        *,
+        others_drain: bool = False,
     ) -> None:
         self.addresses = addresses
         self.ends_at = member.now() + member.config.drain_for_s
@@ -94,8 +97,8 @@ class Drain:
         self._answered_at = -math.inf
         self._probed_at = self._began_at
         """When the latest successful probe was sent."""
-        self._has_rules = False
-        """Whether this host returns unknown packets to the master, instead of resetting them."""
+        self._may_ask = not others_drain
+        """False while this host lacks its rules, and so might reset the clients of other hosts."""
         self._is_empty = False
         self._has_services = False
         self._turn = 0
@@ -106,7 +109,7 @@ class Drain:
 
     def ask(self) -> None:
         """Ask the master to forward the packets of unknown connections, or renew that request."""
-        if self._has_rules:
+        if self._may_ask:
             self._send(Message(Kind.DRAIN, home=self._own))
 
     def answered(self, master: bytes) -> None:
@@ -139,8 +142,9 @@ class Drain:
         claiming = self._member.lasting_tasks.create(self._claim())
         try:
             self._shared.kernel.set(self, self._served)
-            await self._shared.kernel.settle(_RULES_LIMIT_S)
-            self._has_rules = True
+            if not self._may_ask:
+                await self._shared.kernel.settle(_RULES_LIMIT_S)
+                self._may_ask = True
             reason = await self._serve()
             counting.cancel()
             self._send(Message(Kind.DRAINED, home=self._own))

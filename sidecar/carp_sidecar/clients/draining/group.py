@@ -84,6 +84,9 @@ class GroupDrainer(Drainer):
     def keeps(self, address: bytes) -> bool:
         return any(address in drain.addresses for drain in self._running)
 
+    def is_about_to_pass(self) -> bool:
+        return any(passing.is_pending for passing in self._passings.values())
+
     def take_over(self) -> None:
         counts = [drain.keys for drain in self._running]
         if counts and None not in counts:
@@ -102,6 +105,7 @@ class GroupDrainer(Drainer):
         family. Connections that cannot drain are counted, so that ``--drain`` can report them.
         """
         member = self._member
+        others_drain = any(not passing.is_over for passing in self._passings.values())
         for passing in self._passings.values():
             passing.end_within(_LINGER_S)
         self._passings = {}
@@ -117,7 +121,9 @@ class GroupDrainer(Drainer):
             return
         for own in role.own_addresses:
             if addresses := self._addresses(len(own)):
-                drain = Drain(member, addresses, own, self._send, self._shared)
+                drain = Drain(
+                    member, addresses, own, self._send, self._shared, others_drain=others_drain
+                )
                 self._drains[len(own)] = drain
                 self._running[drain] = member.lasting_tasks.create(self._run(drain))
         if others := {address for address in member.addresses if not self.keeps(address)}:

@@ -48,6 +48,8 @@ class DrainKernel:
         self._loop = asyncio.get_running_loop()
         self._writer = ThreadPoolExecutor(1, "draining-rules")
         self._desired: dict[object, Desired] = {}
+        self._written: frozenset[Desired] = frozenset()
+        """The desired state that the tables had at the last check."""
         self._routed: frozenset[routes.Requests] = frozenset()
         """The routes that the kernel may have."""
         self._has_routes = True
@@ -72,6 +74,10 @@ class DrainKernel:
             self._desired[owner] = desired
         self._is_settled.clear()
         self._changed.set()
+
+    def is_pending(self, desired: Desired) -> bool:
+        """Return whether these rules have yet to be written, and the kernel has refused nothing."""
+        return desired not in self._written and not self.problem
 
     def why_cannot_serve(self, addresses: Iterable[bytes]) -> str:
         """Return a message if another policy rule keeps these virtual IPs from draining."""
@@ -99,6 +105,8 @@ class DrainKernel:
             await self._write(self._choose_priorities, desired)
             has_routes = await self._reconcile_routes(desired)
             has_tables = await self._write(self._write_tables, desired)
+            if has_tables:
+                self._written = frozenset(desired)
             if has_routes and has_tables:
                 self.problem = ""
             if has_tables and not self._changed.is_set():

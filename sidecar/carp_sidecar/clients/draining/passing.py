@@ -28,6 +28,11 @@ class Passing:
         self._ends_at = 0.0
         self._is_shortened = asyncio.Event()
 
+    @property
+    def is_pending(self) -> bool:
+        """Whether the former master waits for rules that the kernel does not have yet."""
+        return not self.is_over and self._kernel.is_pending(self.passed)
+
     def renew(self, send: Callable[[Message], None], lasts_s: float) -> None:
         """Extend the forwarding to ``lasts_s`` from now, and confirm that through ``send``."""
         self.send = send

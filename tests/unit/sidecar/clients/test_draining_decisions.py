@@ -63,6 +63,9 @@ class Kernel:
     def set(self, owner, desired):
         self.desired[owner] = desired
 
+    def is_pending(self, _):
+        return self.commit_s > 0
+
     def why_cannot_serve(self, _):
         return self.conflict
 
@@ -120,6 +123,18 @@ async def hand_over(former, successor, *others, wait_s=5):
 
 def status(member, *fields):
     return tuple(member.group.draining_status()[field] for field in fields)
+
+
+@on_virtual_clock
+async def test_a_master_is_about_to_pass_only_until_a_dead_former_masters_lease_ends():
+    a, b = await draining_members()
+    b.kernel.commit_s = 60
+    assert not b.group.is_about_to_pass()
+    await hand_over(a, b, wait_s=1)
+    assert b.group.is_about_to_pass()
+    a.group._member.lasting_tasks.cancel()
+    await asyncio.sleep(2.1)
+    assert not b.group.is_about_to_pass()
 
 
 @on_virtual_clock
@@ -373,13 +388,22 @@ async def test_a_master_that_steps_down_passes_packets_for_another_half_second()
 
 
 @on_virtual_clock
-async def test_a_former_master_asks_only_when_it_can_send_a_packet_back_or_has_waited_long_enough():
+async def test_the_only_former_master_asks_without_waiting_for_its_rules():
     a, b = await draining_members()
     a.kernel.commit_s = 5
-    await hand_over(a, b, wait_s=0.15)
-    assert b.kernel.of_kind(Passed) == []
-    await asyncio.sleep(0.1)
+    await hand_over(a, b, wait_s=0.01)
     assert len(b.kernel.of_kind(Passed)) == 2
+
+
+@on_virtual_clock
+async def test_a_second_former_master_asks_only_when_it_can_send_a_packet_back_or_has_waited_long_enough():
+    a, b, c = await draining_members(3)
+    await hand_over(a, b, c)
+    b.kernel.commit_s = 5
+    await hand_over(b, c, a, wait_s=0.15)
+    assert {one.former_master for one in c.kernel.of_kind(Passed)} == set(a.role.own_addresses)
+    await asyncio.sleep(0.1)
+    assert len(c.kernel.of_kind(Passed)) == 4
 
 
 @on_virtual_clock
