@@ -278,9 +278,13 @@ def test_the_status_follows_a_draining_from_the_handover_to_the_last_connection(
 
 
 @pytest.mark.parametrize("has_client_list", [True])
-@pytest.mark.parametrize("writing_s, hold_s", [(0.1, 1), (1.5, 1.5), (math.inf, 2.4)])
-def test_a_new_master_holds_its_resets_until_it_has_the_rules_or_the_former_master_gives_up(
-    world, monkeypatch, writing_s, hold_s
+@pytest.mark.parametrize(
+    "writing_s, probes_return, hold_s",
+    [(0.1, True, 1), (1.45, True, 1.5), (math.inf, False, 2.45), (math.inf, True, 3)],
+    ids=["quick", "slow", "the former master gives up", "reset_after is over"],
+)
+def test_a_new_master_holds_its_resets_while_it_writes_the_rules_of_a_draining(
+    world, monkeypatch, writing_s, probes_return, hold_s
 ):
     host_io = KernelWithOneSocket()
     for name in ("DrainKernel", "Census", "Prober"):
@@ -289,7 +293,7 @@ def test_a_new_master_holds_its_resets_until_it_has_the_rules_or_the_former_mast
     world.run(2)
     written_at = world.now + writing_s
     host_io.is_pending = lambda _: world.now < written_at
-    host_io.returns = lambda _: asyncio.sleep(0.4, world.now >= written_at)
+    host_io.returns = lambda _: asyncio.sleep(0.4, probes_return)
     a.request("handover")
     world.run(hold_s - 0.07)
     assert b.group()["hold_s"] == 1

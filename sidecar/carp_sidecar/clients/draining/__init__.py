@@ -24,7 +24,8 @@ the entries that have outlived their connections (``stale``). If a host has miss
 connection and the client has reused its port, the master finds the duplicate (``claims``).
 
 The election does not depend on any of this. A new master only delays its resets for a second, so
-that the requests can arrive, and then until it has written their rules (``group/hold_keeper.py``).
+that the requests can arrive. If it is slow to write the rules that pass the packets on, it delays
+them for at most ``reset_after`` (``group/hold_keeper.py``).
 
 The daemon imports this package only if a group has ``drain_for``. Read ``group.py`` first.
 """

@@ -98,7 +98,7 @@ class Drain:
         self._probed_at = self._began_at
         """When the latest successful probe was sent."""
         self._may_ask = not others_drain
-        """False while this host lacks its rules, and so might reset the clients of other hosts."""
+        """If other hosts drain, this host needs its rules first, or it may reset their clients."""
         self._is_empty = False
         self._has_services = False
         self._turn = 0

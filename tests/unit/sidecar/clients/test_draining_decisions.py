@@ -63,9 +63,6 @@ class Kernel:
     def set(self, owner, desired):
         self.desired[owner] = desired
 
-    def is_pending(self, _):
-        return self.commit_s > 0
-
     def why_cannot_serve(self, _):
         return self.conflict
 
@@ -128,7 +125,7 @@ def status(member, *fields):
 @on_virtual_clock
 async def test_a_master_is_about_to_pass_only_until_a_dead_former_masters_lease_ends():
     a, b = await draining_members()
-    b.kernel.commit_s = 60
+    b.kernel.is_pending = lambda passed: passed.addresses == (VIP6.packed,)
     assert not b.group.is_about_to_pass()
     await hand_over(a, b, wait_s=1)
     assert b.group.is_about_to_pass()
@@ -389,10 +386,15 @@ async def test_a_master_that_steps_down_passes_packets_for_another_half_second()
 
 @on_virtual_clock
 async def test_the_only_former_master_asks_without_waiting_for_its_rules():
-    a, b = await draining_members()
+    a, b, c = await draining_members(3)
     a.kernel.commit_s = 5
-    await hand_over(a, b, wait_s=0.01)
+    await hand_over(a, b, c, wait_s=0.01)
     assert len(b.kernel.of_kind(Passed)) == 2
+    a.group._member.lasting_tasks.cancel()
+    await asyncio.sleep(5)  # Its lease runs out.
+    b.kernel.commit_s = 5
+    await hand_over(b, c, a, wait_s=0.01)
+    assert len(c.kernel.of_kind(Passed)) == 2
 
 
 @on_virtual_clock
