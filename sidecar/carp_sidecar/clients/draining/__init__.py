@@ -25,7 +25,7 @@ connection and the client has reused its port, the master finds the duplicate (`
 
 The election does not depend on any of this. A new master only delays its resets for a second, so
 that the requests can arrive. If it is slow to write the rules that pass the packets on, it delays
-them for at most ``reset_after`` (``group/hold_keeper.py``).
+the resets for at most ``reset_after`` (``group/hold_keeper.py``).
 
 The daemon imports this package only if a group has ``drain_for``. Read ``group.py`` first.
 """

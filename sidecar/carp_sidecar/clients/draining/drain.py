@@ -35,7 +35,7 @@ _HANDSHAKE_S = 1.0
 Until then, a count of 0 connections does not end the draining.
 """
 _RULES_LIMIT_S = 0.2
-"""How long the first request may wait for this host's rules. The master waits for only 1 s."""
+"""How long the first request may wait for this host's rules. The master awaits it for 1 s."""
 _PAUSE_S = 0.2
 """If a round of probes ends this much too late, this host has been paused."""
 _MAX_TESTED_LISTENERS = 16
@@ -98,7 +98,10 @@ class Drain:
         self._probed_at = self._began_at
         """When the latest successful probe was sent."""
         self._may_ask = not others_drain
-        """If other hosts drain, this host needs its rules first, or it may reset their clients."""
+        """Whether the master may pass packets to this host.
+
+        If other hosts drain, this host needs its rules first, or it may reset their clients.
+        """
         self._is_empty = False
         self._has_services = False
         self._turn = 0
