@@ -4,11 +4,11 @@ import socket
 import struct
 from collections.abc import Callable
 
+from chaos.plan import RESET_SYSCTLS, pick
 from lab.hosts.network import Host
 
 Undo = Callable[[], None]
 _DESCRIPTIONS = (r"B\374ro", r"kubecarp:/var/lib/kubecarp:0,0:web", r"two\nlines")
-_RESET_SYSCTLS = ("arp_ignore=0", "arp_announce=0", "rp_filter=1", "forwarding=1")
 _PODS = 20
 _RTM_NEWLINK = 16
 _RTMGRP_LINK = 1
@@ -19,12 +19,8 @@ def _shell(host: Host, script: str) -> None:
     host.namespace.run("sh", "-ec", script)
 
 
-def _pick(choices: tuple[str, ...], strength: float) -> str:
-    return choices[int(strength * len(choices)) % len(choices)]
-
-
 def _description(host: Host, strength: float) -> Undo:
-    _shell(host, f"ip link set eth0 alias \"$(printf '{_pick(_DESCRIPTIONS, strength)}')\"")
+    _shell(host, f"ip link set eth0 alias \"$(printf '{pick(_DESCRIPTIONS, strength)}')\"")
     return lambda: _shell(host, "ip link set eth0 alias ''")
 
 
@@ -54,7 +50,7 @@ def _pods(host: Host, _: float) -> Undo:
 
 
 def _sysctls(host: Host, strength: float) -> Undo:
-    name, value = _pick(_RESET_SYSCTLS, strength).split("=")
+    name, value = pick(RESET_SYSCTLS, strength).split("=")
     _shell(host, f"cd /proc/sys/net/ipv4/conf; for link in eth0 carp*; do echo {value} > $link/{name} || true; done")
     return lambda: _shell(host, "cd /proc/sys/net/ipv4/conf/eth0; echo 0 > forwarding; echo 0 > rp_filter")
 

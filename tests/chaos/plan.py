@@ -103,7 +103,9 @@ FAULTS: dict[str, Fault] = {
 """A group without a virtual MAC has no device, so `device`, `device-down` and `refuse` delete one of its addresses
 instead.
 """
-_BEYOND_THE_FENCE = ("sysctls", "stop", "starve", "kill-both")
+RESET_SYSCTLS = ("arp_ignore=0", "arp_announce=0", "rp_filter=1", "forwarding=1")
+"""The strength of the fault `sysctls` chooses one of these."""
+_BEYOND_THE_FENCE = ("arp_ignore=0", "stop", "starve", "kill-both")
 """A round gives a host at most one of these faults.
 
 Only a running sidecar can restore arp_ignore. docs/reference/election.md lists that among the limits of the fence.
@@ -172,6 +174,11 @@ def make_scenery(options: Options, number: int) -> Scenery:
     )
 
 
+def pick(choices: tuple[str, ...], strength: float) -> str:
+    """Return the variant of a fault that its strength selects."""
+    return choices[int(strength * len(choices)) % len(choices)]
+
+
 def make_round(options: Options, hosts: int, number: int) -> Round:
     """The round with this number. At least one host is spared by every fault that disables a host."""
     draw = random.Random(f"{options.seed}/round/{number}")
@@ -187,12 +194,12 @@ def make_round(options: Options, hosts: int, number: int) -> Round:
             if fault.kind in (Kind.PROCESS, Kind.DEVICE)
             else {(fault.kind, -1)}
         )
-        if word in _BEYOND_THE_FENCE:
-            places |= {(Kind.PROCESS, victim, "fence") for victim in victims}
         lasts_s = fault.shortest_s * (fault.longest_s / fault.shortest_s) ** draw.random() if fault.shortest_s else 0.0
         strike = Strike(
             word, victims, round(draw.uniform(FIRST_S, LAST_S), 3), round(lasts_s, 3), round(draw.random(), 4)
         )
+        if (pick(RESET_SYSCTLS, strike.strength) if word == "sysctls" else word) in _BEYOND_THE_FENCE:
+            places |= {(Kind.PROCESS, victim, "fence") for victim in victims}
         wires = {
             (Kind.DEVICE if fault.kind is Kind.LAN else Kind.LAN, victim, "wire")
             for victim in victims

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaos.plan import FAULTS, Kind, Options, make_round, make_scenery
+from chaos.plan import FAULTS, RESET_SYSCTLS, Kind, Options, make_round, make_scenery, pick
 
 SEEDS = range(200)
 
@@ -50,14 +50,16 @@ def test_an_interface_that_is_pulled_out_is_not_at_the_same_time_the_one_that_lo
         assert not pulled & {victim for one in strikes if one.word != "unplug" for victim in one.victims}
 
 
-def test_sysctls_change_only_where_a_sidecar_or_its_guardian_can_react() -> None:
+def test_arp_ignore_changes_only_where_a_sidecar_or_its_guardian_can_react() -> None:
     options = Options(seed=1, words=("sysctls", "stop", "starve", "kill-both", "kill"))
-    companions = set()
-    for number in range(300):
+    companions = {sysctl: set() for sysctl in RESET_SYSCTLS}
+    for number in range(2000):
         strikes = make_round(options, 3, number).strikes
-        changed = [one.victims for one in strikes if one.word == "sysctls"]
-        companions |= {one.word for one in strikes if one.victims in changed}
-    assert companions == {"sysctls", "kill"}
+        for change in (one for one in strikes if one.word == "sysctls"):
+            words = {one.word for one in strikes if one.victims == change.victims}
+            companions[pick(RESET_SYSCTLS, change.strength)] |= words
+    assert companions.pop("arp_ignore=0") == {"sysctls", "kill"}
+    assert list(companions.values()) == [set(options.words)] * 3
 
 
 def test_times_are_within_what_a_fault_may_last() -> None:
