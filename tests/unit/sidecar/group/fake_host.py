@@ -104,6 +104,7 @@ class Host:
             master_heard=lambda *_: None,
             forwarded=SimpleNamespace(may_exist=lambda: False),
             turnout=lambda _: Turnout(),
+            is_about_to_pass=lambda _: False,
             pod_checks=PodChecks(),
             sync=lambda _name: None,
             identity_changed=lambda *_, **__: None,
