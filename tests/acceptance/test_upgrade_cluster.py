@@ -15,7 +15,7 @@ from lab.clusters.survival import detour, wait_all_pods
 from lab.fakes.manifests import carp_group
 from lab.hosts.namespace import wait_until
 from lab.kube.services import assigned, carp_pool
-from lab.released import RELEASES, unpack
+from lab.released import LAST_RELEASE, RELEASES, unpack
 from lab.traffic.connections import OpenConnections
 from lab.traffic.prober import Prober
 from lab.traffic.web_server import ask, wait_served, wait_web_servers, web_server, web_service
@@ -203,7 +203,7 @@ def upgrade_one_node(cluster, node):
 
 
 def test_a_half_upgraded_cluster_fails_over_in_both_directions(tmp_path, record_property):
-    tree = unpack(RELEASES[-1], tmp_path)
+    tree = unpack(LAST_RELEASE, tmp_path)
     with contextlib.closing(RealCluster(2, images=[released_image(tree)], packages=False)) as cluster:
         old, new = cluster.nodes
         cluster.install(chart=tree / "charts/kubecarp")

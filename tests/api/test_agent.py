@@ -29,7 +29,7 @@ from lab.kube.groups import CARP_NODE
 from lab.kube.kube_client import LONG_S, Json, KubeClient
 from lab.kube.operator_process import NAMESPACE
 from lab.kube.sealing import seal_keys
-from lab.released import RELEASES, unpack
+from lab.released import LAST_RELEASE, unpack
 
 pytestmark = pytest.mark.needs("netns", "kubernetes", "helm4")
 
@@ -173,7 +173,7 @@ def test_memory_of_a_node_stays_within_its_limit(cluster, monkeypatch, record_pr
     wait_running(cluster.api, "a", program(cluster.api, "a", entry()))
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:
         Path(folder).chmod(0o755)  # The agent runs as another user.
-        released_kb, _ = pod_memory_kb(cluster, unpack(RELEASES[-1], Path(folder)) / "sidecar", monkeypatch)
+        released_kb, _ = pod_memory_kb(cluster, unpack(LAST_RELEASE, Path(folder)) / "sidecar", monkeypatch)
         node_kb, agent_kb = pod_memory_kb(cluster, SOURCES, monkeypatch)
     record_property("agent_rss_kb", agent_kb)
     record_property("node_anonymous_kb", node_kb)

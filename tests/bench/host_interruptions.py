@@ -22,9 +22,9 @@ from lab.hosts.namespace import LabError, become_root
 from lab.hosts.network import Lab
 from lab.hosts.pair_gateways import GATEWAYS
 from lab.hosts.pair_programs import KeepalivedPair, KubecarpPair
-from lab.released import RELEASES, unpack
+from lab.released import LAST_RELEASE, unpack
 
-PREVIOUS_RELEASE = RELEASES[-1]
+PREVIOUS_RELEASE = LAST_RELEASE
 CONTENDERS = ("kubecarp", "other", "keepalived")
 DEATH = "a host dies"
 _CABLE = "cable pulled"

@@ -23,7 +23,7 @@ from lab.hosts.namespace import become_root, wait_until
 from lab.hosts.network import Lab
 from lab.hosts.peers import Keepalived
 from lab.hosts.sidecar import BURST_S, ENVIRONMENT, SOURCES, VIP4, Sidecar, group
-from lab.released import RELEASES, unpack
+from lab.released import LAST_RELEASE, unpack
 
 CASES = ("pods", "reload", "death", "interfaces", "beside")
 ON_REQUEST = ("successors", "takeover")
@@ -346,7 +346,7 @@ def main():
     parser.add_argument("--interval", type=int, default=200, help="of these groups, in milliseconds")
     parser.add_argument("--interface-mac", action="store_true", help="do without virtual MACs")
     parser.add_argument("--interfaces", type=int, default=1000)
-    parser.add_argument("--other", default=RELEASES[-1], help="the commit or the folder of a checkout to compare with")
+    parser.add_argument("--other", default=LAST_RELEASE, help="the commit or the folder of a checkout to compare with")
     parser.add_argument("--runs", type=int, default=7, help="of each fault in that comparison")
     parser.add_argument("--moves", type=int, default=100, help="and deaths in the case successors")
     options = parser.parse_args()

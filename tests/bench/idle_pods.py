@@ -22,7 +22,7 @@ from lab.clusters.processor_time import containers_of, memory_mb, used_s
 from lab.clusters.real_cluster import READY_S, RealCluster
 from lab.hosts.namespace import wait_until
 from lab.programs import own_clock
-from lab.released import LAST_VERSION, RELEASES, unpack
+from lab.released import LAST_RELEASE, LAST_VERSION, unpack
 from lab.traffic.web_server import ask
 from tools.programs import build
 
@@ -99,7 +99,7 @@ def cluster_of(name):
     """Yield a cluster in which this contender and the web servers run, and the contender."""
     with tempfile.TemporaryDirectory(prefix="kubecarp-bench-") as folder:
         contender = {"kubecarp": Kubecarp, "MetalLB": MetalLB}.get(
-            name, lambda: Released(unpack(RELEASES[-1], Path(folder)))
+            name, lambda: Released(unpack(LAST_RELEASE, Path(folder)))
         )()
         contender.pool = _POOL
         build(*contender.programs)

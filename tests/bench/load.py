@@ -28,7 +28,7 @@ from bench.machine import machine
 from lab.hosts.namespace import LabError, become_root, wait_until
 from lab.hosts.network import Host, Lab
 from lab.hosts.sidecar import Sidecar, group
-from lab.released import RELEASES, unpack
+from lab.released import LAST_RELEASE, unpack
 
 PARTS = ("hosts", "pods", "typical", "traffic", "idle", "deaths", "takeovers", "pauses", "full")
 SETTLE_S, WATCH_S = 3.0, 20.0
@@ -218,7 +218,7 @@ def main() -> int:
     for name, run in beside_release.items():
         if name in asked.parts:
             with tempfile.TemporaryDirectory(prefix="kubecarp-bench-") as folder:
-                run(unpack(RELEASES[-1], Path(folder)) / "sidecar")
+                run(unpack(LAST_RELEASE, Path(folder)) / "sidecar")
     if "full" in asked.parts:
         side_by_side.full(asked.services, asked.seconds)
     return code

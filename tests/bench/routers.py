@@ -22,7 +22,7 @@ from lab.hosts.network import Lab
 from lab.hosts.pair_programs import KubecarpPair, instance
 from lab.hosts.peers import Keepalived
 from lab.hosts.sidecar import SOURCES
-from lab.released import LAST_VERSION, RELEASES, unpack
+from lab.released import LAST_RELEASE, LAST_VERSION, unpack
 from lab.traffic import losses
 from lab.traffic.answering import serve
 from lab.traffic.mixed_clients import MixedClients
@@ -131,7 +131,7 @@ def compare(runs):
 def idle():
     """Print the millicores of a master and of a backup with ten groups. All pairs run at the same time."""
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
-        releases = {LAST_VERSION: unpack(RELEASES[-1], Path(folder)) / "sidecar", "checkout": SOURCES}
+        releases = {LAST_VERSION: unpack(LAST_RELEASE, Path(folder)) / "sidecar", "checkout": SOURCES}
         daemons = {}
         for title, fields in _IDLE_GROUPS.items():
             groups = [{"name": f"net{n}", "vhid": n, "addresses": [f"10.77.0.{99 + n}"]} | fields for n in range(1, 11)]

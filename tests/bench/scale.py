@@ -79,7 +79,7 @@ def main():
     document = results.load("scale-pool")
     with tempfile.TemporaryDirectory() as folder:
         for size, release in product(options.sizes, options.releases):
-            commit = released.RELEASES[-1] if release == LAST else release
+            commit = released.LAST_RELEASE if release == LAST else release
             tree = ROOT if release == CHECKOUT else released.unpack(commit, Path(folder))
             column = f"{size}, {released.LAST_VERSION if release == LAST else release}"
             say(column)

@@ -61,7 +61,7 @@ from chaos.sweep.cells import FAULTS_OF_SPREAD, OLD_MEMBERS, TRAITS, all_cells, 
 from chaos.sweep.run import sweep
 from lab.hosts.namespace import LabError, become_root
 from lab.hosts.sidecar import SOURCES
-from lab.released import RELEASES, unpack
+from lab.released import LAST_RELEASE, unpack
 
 OUTPUT = Path("build/chaos")
 PARTS = {"addresses": FAULTS, "connections": connections.FAULTS}
@@ -73,7 +73,7 @@ def main() -> int:
     become_root()
     asked.output.mkdir(parents=True, exist_ok=True)
     if asked.sweep:
-        compared = (asked.compare or RELEASES[-1]).split(",")
+        compared = (asked.compare or LAST_RELEASE).split(",")
         return sweep(asked.cells, asked.release, compared, asked.output, asked.jobs)
     parts = ",".join(asked.parts)
     again = f"--seed {asked.seed} --minutes {asked.minutes:g} --parts {parts}{_settings(asked)}"

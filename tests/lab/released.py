@@ -15,10 +15,13 @@ RELEASES = (
     "7470a5b5",
     "a372eb57",
     "0dd80701",
+    "8b754a6d",
 )
-"""The commits that count as released, the oldest first."""
-LAST_VERSION = "0.10.0"
-"""The version of the last one."""
+"""The commits that count as released, the oldest first. What any of them has stored must still open."""
+LAST_RELEASE = RELEASES[-1]
+"""The only release that runs beside the checkout, in a rolling upgrade and its rollback."""
+LAST_VERSION = "0.11.0"
+"""The version of that release."""
 
 
 def unpack(commit: str, folder: Path) -> Path:

@@ -10,7 +10,7 @@ from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
 from lab.hosts.routers import INSIDE, OUTSIDE, PROVIDER, Gateway, start_kubecarp, wire
 from lab.hosts.sidecar import STEADY, Sidecar, group, hand_over
-from lab.released import RELEASES, unpack
+from lab.released import LAST_RELEASE, unpack
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
@@ -173,7 +173,7 @@ def test_a_third_network_that_is_down_on_both_routers_hides_no_fault(site):
 @pytest.mark.parametrize("old", [0, 1], ids=["old master", "old backup"])
 def test_a_pair_with_the_last_release_is_green_and_rests_when_a_switch_is_off(site, old):
     lab, *hosts = site
-    released = ["env", f"PYTHONPATH={unpack(RELEASES[-1], lab.directory) / 'sidecar'}"]
+    released = ["env", f"PYTHONPATH={unpack(LAST_RELEASE, lab.directory) / 'sidecar'}"]
     first, second = gateways = [Gateway(lab, host) for host in hosts]
     for gateway in gateways:
         gateway.start(under=released if gateway is gateways[old] else (), **STEADY)

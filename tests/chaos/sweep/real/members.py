@@ -8,7 +8,7 @@ from chaos.connections.plan import Plan
 from chaos.sweep.cells import OLD_MEMBERS
 from chaos.sweep.groups import groups_of
 from lab.hosts.namespace import wait_until
-from lab.released import RELEASES, unpack
+from lab.released import LAST_RELEASE, unpack
 
 _CHECK = 'read host < /proc/sys/kernel/hostname; test ! -e "$0-fails-on-$host"\n'
 
@@ -22,7 +22,7 @@ class CellMembers(Members):
         self._check.write_text(_CHECK)
         of_members = dict.fromkeys(cell.members, sources)
         for trait in cell.traits & OLD_MEMBERS.keys():
-            of_members[OLD_MEMBERS[trait]] = unpack(RELEASES[-1], lab.directory) / "sidecar"
+            of_members[OLD_MEMBERS[trait]] = unpack(LAST_RELEASE, lab.directory) / "sidecar"
         super().__init__(lab, Plan(0, cell.setup, (cell.step,)), site, of_members, hook)
 
     def _groups(self, name):
