@@ -101,7 +101,7 @@ def test_kubectl_get_carp_shows_groups_alone(control_plane: ControlPlane) -> Non
     ]
     assert row.startswith("web ")
     wide = control_plane.kubectl("get", "carp", "web", "-o", "wide").splitlines()[0].split()
-    assert wide[7:13] == ["SINCE", "SUCCESSOR", "INTERVAL", "MODE", "REASON", "NEXT"]
+    assert wide[7:13] == ["SINCE", "SUCCESSOR", "INTERVAL", "MODE", "REASON", "AGE"]
 
 
 def test_kubectl_get_kubecarp_shows_everything(control_plane: ControlPlane) -> None:
