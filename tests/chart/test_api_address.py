@@ -5,7 +5,6 @@ import re
 
 import pytest
 
-from carp_operator.groups.spec_warnings import api_address_warning
 from chart.helm import NAMESPACE, RELEASE, HelmError
 from chart.installation import GROUP, IN_FORCE_S, install, upgrade
 from lab.fakes.manifests import carp_group
@@ -32,14 +31,13 @@ def dry_run(plane, command):
 
 
 def create_groups(api):
-    """The group "api" has the user's annotation, "unchecked" the operator's warning, and "web" neither."""
+    """The group "api" has the user's annotation, "unchecked" the operator's flag, and "web" neither."""
     annotated = carp_group("api")
     annotated["metadata"]["annotations"] = {"kubecarp.io/api-address-checked": "true"}
     for group in annotated, carp_group("unchecked"), carp_group("web"):
         api.create(group)
-    accepted = {"type": "Accepted", "status": "True", "reason": "Accepted", "message": api_address_warning("unchecked")}
-    accepted["lastTransitionTime"] = "2026-01-01T00:00:00Z"
-    api.patch(GROUP, "unchecked", {"status": {"conditions": [accepted]}}, subresource="status")
+    api.patch(GROUP, "unchecked", {"status": {"apiAddressUnchecked": True}}, subresource="status")
+    api.patch(GROUP, "web", {"status": {"memberCount": 0}}, subresource="status")
 
 
 def test_the_protection_stops_each_deletion_until_the_user_follows_its_message(cluster_helm, control_plane, api):
