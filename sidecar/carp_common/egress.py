@@ -98,7 +98,8 @@ class Grant(NamedTuple):
     def encode(self) -> str:
         """Return the message of the condition.
 
-        Release 0.5.0 knows one block for each node, and reads only the first two fields.
+        The oldest block of each node is in ``ports``, and the others are in ``morePorts``. Services
+        store this message, so its format cannot change.
         """
         by_node: dict[str, list[str]] = {}
         for block in self.blocks:
@@ -167,7 +168,7 @@ class Egress(NamedTuple):
 
 
 @lru_cache(4096)  # The detour parses all blocks again whenever a pod changes.
-def _block_untrusted(node: Any, first: Any, last: Any, is_draining: Any = False) -> Block:
+def _block_untrusted(node: Any, first: Any, last: Any, is_draining: Any) -> Block:
     block = Block(str(node), int(first), int(last), bool(is_draining))
     if not 0 < block.first <= block.last <= 0xFFFF:
         raise ValueError("a block is not a range of ports")

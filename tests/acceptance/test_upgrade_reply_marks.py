@@ -1,4 +1,4 @@
-"""A node whose reply mark differs from that of 0.9.0 is upgraded and rolled back while it has a connection."""
+"""A node with routing rules for replies is upgraded and rolled back while it has a connection."""
 
 import contextlib
 import socket
@@ -14,11 +14,13 @@ from lab.hosts.namespace import wait_until
 from lab.hosts.pod import FedSidecar, document
 from lab.hosts.sidecar import group
 from lab.hosts.vlan import NETWORK, POD_PORT, build_with_index, leftovers
-from lab.released import unpack
+from lab.released import LAST_RELEASE, unpack
 
 pytestmark = [pytest.mark.needs("netns", "ip", "nft"), pytest.mark.usefixtures("real_root")]
 
 TODAY = Path(__file__).resolve().parents[2]
+VERSION_0_9_0 = "a372eb57"
+"""It has stored another reply mark for the interface index 8."""
 ADDRESS = "198.51.100.10"
 GROUP = group(interface="eth1", addresses=[ADDRESS], network=NETWORK, mac_address="Virtual")
 
@@ -62,9 +64,12 @@ def talking(client, server):
 
 
 @pytest.mark.parametrize("end", [park, FedSidecar.kill_all], ids=["parked", "killed"])
-@pytest.mark.parametrize("index", [7, 8])
-def test_an_upgrade_and_a_rollback_leave_no_old_rule_and_keep_a_connection(lab, tmp_path, index, end, record_property):
-    old = unpack("a372eb57", tmp_path)
+@pytest.mark.parametrize("commit, index", [(LAST_RELEASE, 7), (LAST_RELEASE, 8), (VERSION_0_9_0, 8)])
+def test_an_upgrade_and_a_rollback_leave_no_old_rule_and_keep_a_connection(
+    lab, tmp_path, commit, index, end, record_property
+):
+    """Only the last release is rolled back to. What an earlier one has left on the host must still be removed."""
+    old = unpack(commit, tmp_path)
     build_with_index(lab, index)
     member = FedSidecar(lab, lab["a"])
 
@@ -92,7 +97,8 @@ def test_an_upgrade_and_a_rollback_leave_no_old_rule_and_keep_a_connection(lab, 
     ):
         server.settimeout(30)
         before, old_marks = routing(), marks()
-        for tree, expected in ((TODAY, {"0xc0880001"} if index == 8 else old_marks), (old, old_marks)):
+        upgrade = TODAY, {"0xc0880001"} if index == 8 else old_marks
+        for tree, expected in [upgrade, (old, old_marks)] if commit == LAST_RELEASE else [upgrade]:
             wait_until(has_recorded_marks, 30, "the sidecar has recorded its rules")
             with talking(client, server) as waits_s:
                 end(member)
@@ -101,7 +107,7 @@ def test_an_upgrade_and_a_rollback_leave_no_old_rule_and_keep_a_connection(lab, 
                 wait_until(lambda expected=expected: marks() == expected, 10, "only the marks of this version remain")
             record_property(f"longest_wait_s with {tree.name}", round(max(waits_s), 2))
             assert len(routing()) == len(before)
-        assert routing() == before
+        assert (routing() == before) == (commit == LAST_RELEASE)
     announce_departure(member, "removed")
     member.stop()
     assert routing() == []

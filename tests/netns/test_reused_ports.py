@@ -12,7 +12,7 @@ from lab.hosts.detour_nodes import ADDRESSES, ask, behind_a_small_mtu
 from lab.hosts.fixed_master import scale, show, spread, wait_slots, with_fixed_master
 from lab.hosts.reused_ports import CLOSING_S, close, connect
 from lab.hosts.sidecar import VIP4
-from lab.released import unpack
+from lab.released import LAST_RELEASE, unpack
 from lab.traffic.awkward_clients import connect_through_nat, failures, send_stray_segments
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
@@ -99,8 +99,8 @@ def test_ports_can_be_reused_with_other_settings_of_conntrack(lab, nodes, settin
 
 @pytest.mark.acceptance
 @pytest.mark.parametrize("released", ["a", "b", "ac"])
-def test_ports_can_be_reused_beside_nodes_of_0_8_0(lab, tmp_path, released):
-    with with_fixed_master(lab, dict.fromkeys(released, unpack("7470a5b5", tmp_path) / "sidecar")) as nodes:
+def test_ports_can_be_reused_beside_nodes_of_the_last_release(lab, tmp_path, released):
+    with with_fixed_master(lab, dict.fromkeys(released, unpack(LAST_RELEASE, tmp_path) / "sidecar")) as nodes:
         spread(nodes)
         reused_ports.check_all_endings(nodes)
 

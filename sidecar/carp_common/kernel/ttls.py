@@ -1,7 +1,8 @@
 """The TTLs, or hop limits, that carry a meaning in the packets that our nftables rules forward.
 
 Hosts of different releases exchange these packets, so the numbers are a wire format and must not
-change. Clients start with 64, 128 or 255, so their packets arrive outside of the ranges below.
+change. Clients start with 64, 128 or 255, so their packets arrive outside of the ranges below,
+unless they have passed more than 21 routers.
 
 The ranges of the ring and of connection draining overlap. Each mechanism acts only on its own
 addresses: the ring on those of Services, and draining on those of a group with ``drain_for``. A
@@ -13,7 +14,7 @@ rule that sends a copy of a packet lowers its TTL by one.
 #   234 and more, 33 to 128   from a client
 #   233                       load-balanced by the master; a round may begin
 #   232                       in a round
-#   129 to 231                in a round that has passed a node with version 0.2.0;
+#   129 to 231                routed by a node without rules, or from a distant client;
 #                             it wraps around, and counts down to 132
 #   25 to 32                  unknown to all nodes, and on its way back to the master
 #   24 and less               sent by version 0.2.0 in case we know it; never reset
@@ -27,7 +28,7 @@ SLOT_ASSIGNED = (SLOT_OWNER, SLOT_OWNER + 1)
 RING_ROUND = 232
 """The TTL of a packet that visits the nodes which may know its connection."""
 RING_LAST_COUNTED = 132
-"""The TTL at which the countdown of version 0.2.0 ends a round."""
+"""The TTL at which a packet that counts down stops visiting nodes."""
 RING_ROUND_RANGE = range(RING_LAST_COUNTED - 3, RING_ROUND + 1)
 """The TTLs that a packet can have during a round.
 
@@ -63,7 +64,5 @@ EGRESS_ROUTER_PROBE = 64
 """The TTL of an egress probe to the router."""
 EGRESS_PROBE_REPLY = 16
 """The TTL with which a witness returns an egress probe."""
-EGRESS_OLD_PROBE_REPLY = 8
-"""A witness of release 0.5.0 gives a probe this TTL, by which the sender recognizes it."""
 EGRESS_WITNESS_PROBE = 1
 """The TTL of an egress probe to a witness. It keeps a node without our rules from routing it on."""

@@ -117,7 +117,7 @@ class Network:
                 for answer, packet in probes.for_witness(address, port, other_port).items():
                     is_tracked = answer is not Answer.ICMP
                     send(packet, witness, TRACKED_PRIORITY if is_tracked else TICKLE_PRIORITY)
-            if way.router and Answer.ICMP not in answers and Answer.ONLY_ICMP not in answers:
+            if way.router and Answer.ICMP not in answers:
                 packet = probes.for_router(address, port, way.router)
                 send(packet, way.router, TICKLE_PRIORITY, way.router_device)
 

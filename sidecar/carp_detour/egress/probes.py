@@ -43,8 +43,6 @@ class Answer(Enum):
     TCP = "returned-tcp"
     UDP = "returned-udp"
     ICMP = "returned-icmp"
-    ONLY_ICMP = "returned-only-icmp"
-    """An ICMP probe that a node of release 0.5.0 has reflected. It reflects no other kind."""
     ROUTER = "returned-router"
 
 
@@ -62,8 +60,6 @@ class Way(NamedTuple):
 
 def missing_answers(way: Way, answers: Collection[Answer]) -> list[Answer]:
     """Return the kinds of probe that still have to return before a block of ports may be used."""
-    if Answer.ONLY_ICMP in answers:
-        return []
     if Answer.ROUTER in answers and Answer.ICMP not in answers:
         return []
     if way.witnesses:

@@ -377,12 +377,10 @@ def _record_answers(table: nft.Table, version: ip.Version, *, is_strict: bool) -
         # nft: fib saddr oif != 0 fib saddr . iif oif 0 drop
         yield answer(ip.has_route(ip.FIB_SOURCE), has_no_way_back, ip.DROP)
     is_pong = version.is_icmp(version.echo_reply)
-    is_from_witness = is_pong + _is_from_foreign(version)
     kinds = {
         Answer.TCP: _IS_TCP,
         Answer.UDP: _IS_UDP,
-        Answer.ICMP: is_from_witness + version.has_ttl(ttls.EGRESS_OLD_PROBE_REPLY, ip.GREATER),
-        Answer.ONLY_ICMP: is_from_witness,
+        Answer.ICMP: is_pong + _is_from_foreign(version),
         Answer.ROUTER: is_pong,
     }
     _, register = nft.registers(version.address, nft.PORT)

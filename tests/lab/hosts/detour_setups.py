@@ -182,8 +182,6 @@ class Service(Nodes):
             )
         claimants = self.names if "spread" in self.setup.policy else self.master
         pairs = [(name, claimant) for name in self.names for claimant in claimants if claimant != name]
-        if not (self.sources / "carp_detour/liveness/claims.py").exists():  # Version 0.2.0 has no claims.
-            pairs = []
         if self.setup.network not in KEEPING:
             for name, claimant in pairs:
                 self.detours[name].wait(

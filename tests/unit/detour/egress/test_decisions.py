@@ -120,7 +120,6 @@ def test_only_an_established_connection_keeps_a_source_that_the_rules_would_not_
         (Way((b"master",)), "", "TCP UDP ICMP"),
         (Way((b"master",)), "ICMP UDP", "TCP"),
         (Way((b"master",)), "ICMP UDP TCP", ""),
-        (Way((b"of 0.5.0",)), "ONLY_ICMP", ""),
         (Way(router=b"router"), "", "ROUTER"),
         (Way(router=b"router"), "ROUTER", ""),
         (Way((b"peer",), b"router"), "ROUTER", ""),
