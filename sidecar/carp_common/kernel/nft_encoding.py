@@ -56,7 +56,12 @@ IPV4 = 2
 ARP = 3
 NETDEV = 5
 IPV6 = 10
-PRE_ROUTING, LOCAL_IN, FORWARD, LOCAL_OUT, POST_ROUTING = range(5)
+
+# Hooks.
+PRE_ROUTING = 0
+LOCAL_IN = 1
+LOCAL_OUT = 3
+POST_ROUTING = 4
 
 
 # Registers, and what can be loaded into them.

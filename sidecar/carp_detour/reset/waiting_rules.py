@@ -175,12 +175,12 @@ def key_of(connection: Connection) -> bytes:
     return client + _PORT.pack(client_port) + service + _PORT.pack(port)
 
 
-def mark_for_reset(size: int, keys: Iterable[bytes], lasts_s: float = 0.0) -> list[bytes]:
+def mark_for_reset(size: int, keys: Iterable[bytes]) -> list[bytes]:
     """Return the messages that mark exactly these connections to be reset.
 
-    By default the marks have no timeout, and work for as long as the lease holds.
+    The marks have no timeout, and work for as long as the lease holds.
     """
-    elements = [nft.element(key, lasts_ms=round(1000 * lasts_s)) for key in keys]
+    elements = [nft.element(key) for key in keys]
     return [TABLES[size].flush_set("doomed"), *TABLES[size].elements("doomed", elements)]
 
 
