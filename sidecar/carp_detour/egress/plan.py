@@ -101,12 +101,12 @@ class Plan(NamedTuple):
     """For each virtual IP, the ports of Services that lie in one of its blocks."""
     nodes: frozenset[bytes]
     """The InternalIPs of all nodes."""
+    hosts: frozenset[bytes]
+    """All addresses that the nodes have. What is routed to one of them stays in the cluster."""
     inside: tuple[str, ...]
     """The cluster's addresses and networks, other than the InternalIPs. Egress skips them."""
     findings: dict[Egress, Finding]
     """Why some local pods of a Service are not among the ``translations``."""
-    hosts: frozenset[bytes] = frozenset()
-    """All addresses that the nodes have. What is routed to one of them stays in the cluster."""
 
 
 class Observations(NamedTuple):
@@ -128,7 +128,7 @@ def plan_egress(view: View, size: int) -> Plan:
     inside = tuple(text for text in (*view.addresses, *view.inside) if address_length(text) == size)
     internal = frozenset(nodes.values())
     hosts = internal.union(packed(text) for text in inside if "/" not in text)
-    plan = Plan(nodes.get(view.node, b""), [], {}, {}, internal, inside, {}, hosts)
+    plan = Plan(nodes.get(view.node, b""), [], {}, {}, internal, hosts, inside, {})
     claims: dict[str, Egress] = {}
     for entry in entries:
         _plan_replies(plan, entry, nodes)

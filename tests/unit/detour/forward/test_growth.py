@@ -62,7 +62,7 @@ def test_a_new_pod_rewrites_only_the_slots_of_its_service(cluster):
 
 
 def test_nodes_without_pods_do_not_change_the_owners():
-    """Nodes of earlier releases compute the owners from all nodes, and have to agree."""
+    """The owners that are computed from all nodes equal those that are computed from the nodes with pods."""
     nodes = tuple(f"node-{number}" for number in range(20))
     assignment = slots.SlotAssignment(nodes, weights=tuple(number % 4 % 3 for number in range(20)))
     owners = [[one.nodes[owner] for owner in one.tcp_owners] for one in (assignment, assignment.for_tcp)]
