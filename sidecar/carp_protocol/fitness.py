@@ -12,8 +12,8 @@ A host that only some clients can reach is on the same level as one that is reco
 never loses the addresses to a host whose service is down, because then no client would be served.
 
 Each source of problems, such as the health checks or the host's network, reports a ``Fitness``, and
-the member has the worst of them. The packets of Strict mode carry the fitness. The CARP of the BSDs
-and earlier versions of kubecarp do not send it, so only demotions are compared with such a member.
+the member has the worst of them. The packets of Strict mode carry the fitness. Those of Compatible
+mode do not, so its members compare only demotions.
 """
 
 from collections.abc import Iterable
@@ -47,8 +47,8 @@ class Fitness(Enum):
     def named(cls, name: object) -> "Fitness":
         """Return the fitness with this name from a status.
 
-        The status of a member that can serve, or of an earlier version, reports no fitness, so a
-        missing or unknown name gives ``ABLE``.
+        The status of a member that can serve reports no fitness, so a missing or unknown name gives
+        ``ABLE``.
         """
         return cls.__members__.get(str(name).upper(), cls.ABLE)
 

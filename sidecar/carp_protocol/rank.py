@@ -63,8 +63,8 @@ class Rank(NamedTuple):
 def with_full_demotions(one: Rank, other: Rank) -> tuple[Rank, Rank]:
     """Return two ranks for a comparison, with their full demotions if both report one.
 
-    An earlier version sees only the bytes. Against such a member, this one has to compare the bytes
-    too, so that both come to the same result.
+    Without one, as in Compatible mode, a member is known only by the byte in its header. Both sides
+    then compare the bytes, so that they come to the same result.
     """
     if one.full_demotion is None or other.full_demotion is None:
         return one, other

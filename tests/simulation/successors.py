@@ -26,16 +26,11 @@ def _demotion(amount):
     return lambda engine, now: engine.set_demotion("manual", amount, now)
 
 
-def established(priorities, seed=0, versions=(), **fields):
-    """A group whose first member has been master for so long that it is not provisional.
-
-    ``versions`` maps the numbers of members to the class of their engine.
-    """
+def established(priorities, seed=0, **fields):
+    """A group whose first member has been master for so long that it is not provisional."""
     fields.setdefault("advertisement_interval_s", 0.2)
     configs = [make_config(advskew=255 - priority, **fields) for priority in priorities]
     world = World(configs, seed, _BUSY_LAN)
-    for number, version in dict(versions).items():
-        world.hosts[number].version = version
     for number in world.hosts:
         world.boot(number, up_since=-1000.0)
         world.run(0.3)

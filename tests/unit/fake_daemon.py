@@ -15,6 +15,12 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.005)
 
 
+def check_status(name, passing, message="", **fields):
+    """The status of a health check whose last attempt agrees with its result."""
+    status = {"name": name, "passing": passing, "message": message, "http_status": 0, "consecutive": 1}
+    return status | {"last_passed": passing} | fields
+
+
 def group_status(name: str = "intranet", **fields: Any) -> dict[str, Any]:
     """The status of a healthy backup."""
     return {
@@ -37,6 +43,10 @@ def group_status(name: str = "intranet", **fields: Any) -> dict[str, Any]:
         "preemption": False,
         "preemption_suspended": "",
         "provisional_s": 0,
+        "hold_s": 0,
+        "flapping_s": 0,
+        "fitness": "able",
+        "detection": "",
         "parked": False,
         "demotion": {"total": 0, "excluded": False, "reasons": []},
         "addresses": [{"address": "172.27.27.13", "held": False}],
@@ -60,7 +70,9 @@ def group_status(name: str = "intranet", **fields: Any) -> dict[str, Any]:
         "takeover_s": None,
         "health_checks": [],
         "fence": {"wanted": "Auto", "active": "Nftables", "reason": ""},
+        "side_effects": [],
         "warnings": [],
+        "warning_codes": [],
         "client_list": {
             "state": "Copied",
             "reason": "",
@@ -71,6 +83,7 @@ def group_status(name: str = "intranet", **fields: Any) -> dict[str, Any]:
             "refused": 0,
             "evicted": 0,
             "unprotected": [],
+            "reason_code": "Other",
             "reset_after_s": 3.0,
         },
     } | fields
@@ -89,6 +102,7 @@ def status_document(*groups: dict[str, Any], **fields: Any) -> dict[str, Any]:
             "loaded": "2026-03-01T11:59:00Z",
             "problems": [],
             "refused": [],
+            "notices": [],
         },
         "fence": {"table": "kubecarp-dbb834f8", "problem": "", "rebuilt": 0},
         "loop_lateness_s": 0.001,
@@ -96,6 +110,7 @@ def status_document(*groups: dict[str, Any], **fields: Any) -> dict[str, Any]:
         "unreadable_kernel_messages": 0,
         "vhids_in_use": {},
         "host_ports": [],
+        "logged_warnings": [],
         "listening_s": 0.0,
         "interfaces": [{"name": "vmx0", "state": "up", "addresses": ["172.27.27.3/27"]}],
         "groups": list(groups),

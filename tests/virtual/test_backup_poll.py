@@ -109,14 +109,6 @@ def test_a_master_without_an_address_of_its_own_polls_although_it_has_a_client_l
     assert reasons(a) == ["NoBackup"]
 
 
-def test_a_backup_that_answers_as_in_a_handover_counts(world):
-    """That is what the releases up to 0.10.0 do."""
-    a, b = world.start_group(2, **GATEWAY)
-    b.daemon._runners["web"].backup_poll.receive = lambda *_: False
-    stay_green(world, 20, a, b)
-    assert (shown(a), b.takeovers()) == ((b.address, False), [])
-
-
 def test_polls_are_rare_and_never_reach_an_election(world, monkeypatch):
     a, *_ = world.start_group(3, **GATEWAY)
     world.run(20)

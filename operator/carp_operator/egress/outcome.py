@@ -160,7 +160,7 @@ class ServiceReports:
             return Outcome(EgressReason.UNSUPPORTED, message)
         if detour.reason:
             return Outcome(EgressReason.UNSUPPORTED, detour.reason)
-        message = "waiting for its report; if this lasts, upgrade kubecarp's pod there and the CRDs"
+        message = "waiting for its report; if this lasts, read its agent's log and upgrade the CRDs"
         return Outcome(EgressReason.PENDING, message)
 
     def _detour(self, node: str) -> DetourReport:

@@ -43,7 +43,7 @@ class Doubt(Enum):
     OUTDATED_VIEW = auto()
     """The agent reports that it cannot watch the Services."""
     AGENT_NOT_READY = auto()
-    """The agent's container is not ready. Up to 0.7.0, that means that it lost the API server."""
+    """The agent's container is not ready."""
     MISSED_HEARTBEAT = auto()
     """The agent's periodic report, its heartbeat, is overdue."""
 

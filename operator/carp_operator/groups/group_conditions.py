@@ -379,7 +379,7 @@ def _used_as_node_address(inputs: StatusInput) -> Iterator[_Problem]:
 
     A former master can keep the wrong address, so every member is checked.
     """
-    virtual = {text.partition("/")[0] for text in inputs.running.get("addresses", ())}
+    virtual = set(inputs.running.get("addresses", ()))
     for node in filter(None, map(inputs.nodes.get, inputs.members)):
         for detected in node.detected:
             if detected.address in virtual:

@@ -9,10 +9,9 @@ daemon on the node knows its interfaces better than the operator's cache does.
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
-from ipaddress import IPv4Address, IPv6Address
 
 from carp_common.group_entry import GroupEntry
-from carp_operator.api.group import CarpGroup, read_addresses
+from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Interface, Node
 from carp_operator.api.reasons import Reason
 
@@ -169,15 +168,10 @@ def runs_here(group: CarpGroup, entry: GroupEntry | None) -> bool:
         return entry is not None
     return (
         entry is not None
-        and _is_address(entry["addresses"][0], group.addresses[0])
+        and entry["addresses"][0] == str(group.addresses[0])
         and entry.get("interface") == group.interface
         and entry.get("interfacePattern") == group.interface_pattern
     )
-
-
-def _is_address(text: str, address: IPv4Address | IPv6Address) -> bool:
-    """Compare by value too, because the first release stored addresses as the user spelled them."""
-    return text == str(address) or address in read_addresses([text])
 
 
 def _missing_interface(group: CarpGroup, node: Node, carp_node: CarpNode) -> _Ineligible:

@@ -23,7 +23,7 @@ from carp_operator.api.service import Service
 Address = IPv4Address | IPv6Address
 
 _LONGEST_RECORDED_KEY = 512
-"""In bytes of JSON. It is above any real key, because 0.9.0 takes a digest for an edited key."""
+"""In bytes of JSON. It is above any real key. A longer key is recorded as its digest."""
 _GUEST = "Guest"
 _RESERVATION_S = 3600.0
 """How long a restored group reserves an address for a Service that does not exist."""

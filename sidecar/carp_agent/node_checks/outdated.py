@@ -46,7 +46,7 @@ def read_group_untrusted(entry: GroupStatus) -> Group:
     """Read one group of the sidecar's status. Raises one of ``PARSE_ERRORS``."""
     return Group(
         name=entry["name"],
-        addresses=frozenset(one["address"].partition("/")[0] for one in entry["addresses"]),
+        addresses=frozenset(one["address"] for one in entry["addresses"]),
         is_master=entry["state"] == "MASTER",
         is_demoted=any(one["name"] == DEMOTION_NAME for one in entry["demotion"]["reasons"]),
         checks_kube_proxy=any(one["name"] in SERVICE_CHECKS for one in entry["health_checks"]),

@@ -12,8 +12,8 @@ its program. When the program has exited, the master hands over to this successo
 handover.
 
 None of this affects the election. If the master dies in the meantime, the best backup takes over at
-once. Earlier versions of kubecarp ignore these packets, so a successor that never answers counts as
-ready after one second.
+once. A successor that stops answering counts as ready after one second, so that it cannot hold up
+the handover.
 """
 
 from dataclasses import dataclass
@@ -26,7 +26,7 @@ PREPARE_LIMIT_S = 30.0
 """How long the master waits at most for the successor."""
 _POLL_S = 0.2
 _ANSWER_TIMEOUT_S = 1.0
-"""After five unanswered polls, the successor is gone or runs an earlier version."""
+"""After five unanswered polls, the successor is gone."""
 
 _MASTER_AGE_MODULUS_S = 2**22
 """``master_for_s`` wraps around after about 48 days, so that it fits 32 bits of milliseconds."""

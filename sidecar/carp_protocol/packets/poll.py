@@ -1,8 +1,8 @@
 """Recognizes *polls*, the packets with which a Strict master finds its backups for the status.
 
-A poll has the same type as the request that precedes a handover, so earlier versions answer it too.
-In place of the time as master it has a marker, which each answer repeats. A receiver can therefore
-keep polls and their answers away from its election without decoding them.
+A poll has the same type as the request that precedes a handover. In place of the time as master
+it has a marker, which each answer repeats. A receiver can therefore keep polls and their answers
+away from its election without decoding them.
 """
 
 import hashlib

@@ -4,7 +4,6 @@ This module reads and parses the files, checks their permissions, and limits the
 settings themselves are validated by ``carp_protocol``.
 """
 
-import contextlib
 import json
 import re
 import tomllib
@@ -22,7 +21,7 @@ from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.interop import interop_warnings
 from carp_protocol.settings.agent import AgentConfigResult, read_agent_document
 from carp_protocol.settings.config import GroupConfig, Mode, SidecarConfig
-from carp_protocol.settings.reader import how_to_get_a_key, read_document, read_key
+from carp_protocol.settings.reader import how_to_get_a_key, read_document
 from carp_protocol.settings.user_text import (
     MAX_DEPTH,
     odd_characters,
@@ -62,9 +61,8 @@ _ERROR_IN_VALUE = re.compile(
 _BARE_WORD = re.compile(r"([\w.:/%-]++)([ \t]*+=)?")
 """Matches a word without quotes. The second group shows that it is a key."""
 _CONVERTED_KEY_WARNING = (
-    "has a byte order mark or is UTF-16, "
-    "which kubecarp 0.1 and other programs refuse or read as another key; "
-    "if members still run with such a file, upgrade the master last; then save it as plain UTF-8"
+    "has a byte order mark or is UTF-16, which other programs read as another key; "
+    "save it as plain UTF-8"
 )
 
 
@@ -80,7 +78,7 @@ def load(
     the path of each key file, and ``on_text`` with the text, because a pipe can be read only once.
     """
     document, permission_errors, text_warnings = _read_document(path, on_text)
-    converted: dict[str, bytes] = {}
+    converted: set[str] = set()
     folder = Path(path).parent
 
     def load_key(name: str) -> bytes:
@@ -96,12 +94,11 @@ def load(
     notices = (
         *config.notices,
         *text_warnings,
-        *(Problem(key_path, _CONVERTED_KEY_WARNING) for key_path in converted),
+        *(Problem(key_path, _CONVERTED_KEY_WARNING) for key_path in sorted(converted)),
         *_password_warnings(config),
     )
     notices += tuple(_bsd_warnings(config))
-    groups = tuple(_accept_unconverted_keys(group, converted.values()) for group in config.groups)
-    return replace(config, groups=groups, notices=notices)
+    return replace(config, notices=notices)
 
 
 def load_from_agent(
@@ -117,7 +114,7 @@ def load_from_agent(
         raise ConfigError(permission_errors)
     return read_agent_document(
         document,
-        load_key=partial(_load_key, Path(path).parent, {}),
+        load_key=partial(_load_key, Path(path).parent, set()),
         running=running,
         allow_exec=allow_exec,
     )
@@ -221,10 +218,10 @@ def _lacks_quotes(text: str, error: str) -> bool:
     return not word[1].isdigit() and word[1].lower() not in ("true", "false")
 
 
-def _load_key(folder: Path, converted: dict[str, bytes], path: str) -> bytes:
+def _load_key(folder: Path, converted: set[str], path: str) -> bytes:
     """Return the key in the file at ``path``, which is relative to ``folder``. Raises ValueError.
 
-    If the file has a byte order mark or is UTF-16, its original bytes are added to ``converted``.
+    If the file has a byte order mark or is UTF-16, its path is added to ``converted``.
     """
     key_path = str(folder / path)
     try:
@@ -240,29 +237,8 @@ def _load_key(folder: Path, converted: dict[str, bytes], path: str) -> bytes:
         )
     key = secret_bytes(data)
     if key != data:
-        converted[key_path] = data
+        converted.add(key_path)
     return key
-
-
-def _accept_unconverted_keys(group: GroupConfig, converted: Iterable[bytes]) -> GroupConfig:
-    """Let the group also accept its password as the raw bytes of the key file.
-
-    Version 0.1 does not strip a byte order mark or decode UTF-16, so a master that runs it with the
-    same key file signs with the raw bytes.
-    """
-    authentication = group.authentication
-    for data in converted:
-        # This fails if version 0.1 rejected the file, or the file is for another mode.
-        with contextlib.suppress(ValueError):
-            if read_key(secret_bytes(data), authentication.mode) in (
-                authentication.key,
-                *authentication.accept,
-            ):
-                authentication = replace(
-                    authentication,
-                    accept=(*authentication.accept, read_key(data, authentication.mode)),
-                )
-    return replace(group, authentication=authentication)
 
 
 def _bsd_warnings(config: SidecarConfig) -> Iterator[Problem]:

@@ -160,11 +160,10 @@ class BackupPoll:
 
 
 def _read_answer(strict: StrictCodec, header: Header, extension: Extension, source: str) -> Answer:
-    # Earlier versions send no fingerprint, and the earliest no fitness.
     return Answer(
         source=source,
         fitness=extension.fitness or Fitness.ABLE,
         demotion=header.demotion,
         advskew=header.advskew,
-        has_other_addresses=extension.fingerprint not in (b"", strict.fingerprint),
+        has_other_addresses=extension.fingerprint != strict.fingerprint,
     )

@@ -2,9 +2,7 @@
 
 from carp_common.kernel.server_sockets import ServerSocket, server_sockets
 
-BoundSocket = ServerSocket
 
-
-def bound_sockets() -> list[BoundSocket]:
+def bound_sockets() -> list[ServerSocket]:
     """Return the bound TCP and UDP sockets that wait for clients. Blocks, and raises OSError."""
     return [server for server in server_sockets("TCP") | server_sockets("UDP") if server.interface]

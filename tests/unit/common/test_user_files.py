@@ -200,17 +200,17 @@ def test_a_bad_kubeconfig_gets_an_error_message(saved, text, cause):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_password_is_also_accepted_as_earlier_releases_read_it(saved, encoding):
-    data = "secret\r\n".encode(encoding)
-    config = load(saved(COMPATIBLE, data))
-    assert config.groups[0].authentication.accept == (data.split(b"\n")[0].strip(b"\r"),)
+def test_a_password_with_a_byte_order_mark_is_decoded_with_a_warning(saved, encoding):
+    config = load(saved(COMPATIBLE, "secret\r\n".encode(encoding)))
+    keys = config.groups[0].authentication
+    assert (keys.key, keys.accept) == (b"secret", ())
     [notice] = config.notices
-    assert "upgrade the master last" in notice.message
+    assert "save it as plain UTF-8" in notice.message
 
 
-def test_a_password_that_earlier_releases_refused_has_one_reading(saved):
+def test_the_byte_order_mark_does_not_count_towards_the_length_of_a_password(saved):
     keys = load(saved(COMPATIBLE, ("x" * 19).encode("utf-8-sig"))).groups[0].authentication
-    assert (keys.key, keys.accept) == (b"x" * 19, ())
+    assert keys.key == b"x" * 19
 
 
 def test_the_first_kubeconfig_with_a_name_counts(saved):

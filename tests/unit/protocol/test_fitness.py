@@ -11,11 +11,9 @@ from carp_protocol.election.preemption import FORCED_S
 from carp_protocol.election.sync_group import SyncedGroupState, shared_fitness
 from carp_protocol.election.timing import HANDOVER_LIMIT_S, timing_of
 from carp_protocol.fitness import Fitness, handover_error
-from carp_protocol.packets.counter import Identity
 from carp_protocol.rank import Rank
 from carp_protocol.settings.config import HealthCheck, Mode, Preemption, TcpSocket
 from simulation.members import Member, cluster, make_config, run_together
-from simulation.previous import PreviousEngine
 
 ABLE, RECOVERING, FAILING, UNREACHABLE, LIMITED, TIMING_OUT = Fitness
 
@@ -111,10 +109,11 @@ def test_in_compatible_mode_a_handover_suspends_preemption_only_until_the_succes
     assert master_after(members, 10) == 1
 
 
-def test_the_addresses_do_not_go_round_in_a_group_with_an_earlier_version():
+def test_the_addresses_do_not_go_round_if_one_member_reports_no_fitness():
     """By fitness 1 beats 2, and by demotion 2 beats 3 and 3 beats 1."""
-    old = Member(PreviousEngine(make_config(advskew=32), Identity(3, 1), lambda _bits: 3), 3)
-    members = [Member.make(1), Member.make(2, advskew=16), old]
+    unranked = Member.make(3, advskew=32)
+    unranked.engine.set_sync_group(SyncGroupFacts(counts_fitness=False))
+    members = [Member.make(1), Member.make(2, advskew=16), unranked]
     run_together([member.start() for member in members], 2)
     for member, *cause in zip(members, (200, 128, 150), (ABLE, FAILING, ABLE), strict=True):
         demote(member, *cause)
@@ -125,7 +124,7 @@ def test_the_addresses_do_not_go_round_in_a_group_with_an_earlier_version():
     assert [member.reasons() for member in members] == [[], [], []]
 
     survivors = members[1:]
-    demote(old, 192)
+    demote(unranked, 192)
     assert master_after(survivors, 40) == 2, "the record of a member that is gone does not count for ever"
 
 

@@ -145,14 +145,6 @@ def test_each_command_reaches_the_daemon(
     assert served.daemon.calls == [call]
 
 
-def test_reload_accepts_the_empty_result_of_the_first_release(served, run, monkeypatch):
-    async def reload(_self):
-        return {"ok": True, "result": None}
-
-    monkeypatch.setattr("carp_sidecar.console.control.ControlSocket._reload", reload)
-    assert run("reload") == (0, "the configuration was read again: 1 group on this host\n", "")
-
-
 def test_a_refusal_is_exit_code_1(served: Served, run: Run) -> None:
     served.daemon.refusal = "this host is not the master"
     for command in ("handover", "demote", "undemote", "resign"):

@@ -16,7 +16,7 @@ def node(monkeypatch):
     monkeypatch.setattr(GroupForwarding, "update", made.update)
     made.kube_proxy.is_down.return_value = False
     made.view.backends = {"192.0.2.1": {"one"}, "192.0.2.2": {"two"}}
-    addresses = [{"address": "192.0.2.1/24"}, {"address": "192.0.2.2"}]
+    addresses = [{"address": "192.0.2.1"}, {"address": "192.0.2.2"}]
     made.group = {"name": "lan-1", "addresses": addresses, "interface": "eth0", "state": "MASTER"}
     made.reporter.document = {"groups": [{"addresses": []}, made.group]}
     made.reporter.configure_mock(forwarding_faults={}, kube_proxy_port=7, detour={"avoidedHosts": [{"name": "b"}]})

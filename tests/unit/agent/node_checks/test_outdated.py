@@ -37,7 +37,7 @@ class Node:
         master = self._group.master
         entry = {
             "name": "lan-1",
-            "addresses": [{"address": f"{VIP}/24"}],
+            "addresses": [{"address": VIP}],
             "state": "MASTER" if master is self else "BACKUP",
             "demotion": {"reasons": [{"name": "outdated"}] * self.is_demoted},
             "health_checks": [{"name": name} for name in self._group.checks],

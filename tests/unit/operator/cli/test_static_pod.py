@@ -96,14 +96,13 @@ def test_static_pod_can_run_again_but_replaces_other_files_only_on_request(node,
     assert str(group_of(node).addresses[0]) == "10.0.0.20"
 
 
-def test_static_pod_replaces_what_0_4_0_wrote_for_the_same_arguments(node):
+def test_static_pod_replaces_what_0_4_0_wrote_only_with_force(node):
     write(node, "10.0.0.10")
     current = (node / CONFIG).read_text()
     former = current.replace('host = "localhost"\n', "")
-    assert "localhost" not in former
     (node / CONFIG).write_text(former)
-    assert write(node, "10.0.0.10") == 0
-    assert (node / CONFIG).read_text() == current
+    assert (write(node, "10.0.0.10"), (node / CONFIG).read_text()) == (1, former)
+    assert (write(node, "10.0.0.10", "--force"), (node / CONFIG).read_text()) == (0, current)
 
 
 @pytest.mark.parametrize(

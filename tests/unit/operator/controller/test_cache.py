@@ -322,7 +322,7 @@ def test_a_lost_carrier_is_not_recorded_as_a_change(cache: Cache) -> None:
 def test_an_answer_to_a_roll_call_is_recorded_for_every_group(cache: Cache) -> None:
     called = SPEC | {"rollCall": 3}
     told(cache, Kind.CARP_NODE, a_carp_node(version=2, groups=BEFORE, spec=called, observedGeneration=1))
-    answer = a_carp_node(version=3, groups=BEFORE, spec=called, observedGeneration=2)
+    answer = a_carp_node(version=3, groups=BEFORE, spec=called, observedGeneration=1, rollCall=3)
     assert told(cache, Kind.CARP_NODE, answer) == Changes(reports={"web", "db", "new"})
 
 

@@ -91,7 +91,8 @@ def small_world(api: PickyApi, services: ServicePlanner | None = None) -> tuple[
         body = node(name, f"10.77.0.{number}")
         body["metadata"] |= {"uid": f"node-{name}", "resourceVersion": "1"}
         cache.put(Kind.NODE, body)
-        status = {"sidecar": {"running": True}, "interfaces": INTERFACES[name], "groups": []}
+        answered = {"rollCall": cache.world.nodes[name].ready_since_ms}
+        status = {"sidecar": {"running": True}, "interfaces": INTERFACES[name], "groups": [], **answered}
         metadata = {
             "name": name,
             "uid": f"carp-{name}",
@@ -99,7 +100,7 @@ def small_world(api: PickyApi, services: ServicePlanner | None = None) -> tuple[
             "resourceVersion": "2",
             "ownerReferences": [{"uid": f"node-{name}"}],
         }
-        known = {"metadata": metadata, "spec": {"groups": []}, "status": status}
+        known = {"metadata": metadata, "spec": {"groups": [], **answered}, "status": status}
         api.objects[f"/apis/kubecarp.io/v1alpha1/carpnodes/{name}"] = known
         cache.put(Kind.CARP_NODE, known)
     reconciler = Reconciler(
@@ -221,8 +222,9 @@ async def test_a_new_master_is_named_before_a_roll_call_and_other_statuses_after
         cache.put(Kind.CARP_NODE, body | {"status": body["status"] | {"groups": groups} | status})
 
     report("a", "Master")
-    report("b", "Backup", rollCall=0)
-    cache.world.nodes["b"] = replace(cache.world.nodes["b"], ready_since_ms=1000)
+    report("b", "Backup")
+    rebooted = cache.world.nodes["b"]
+    cache.world.nodes["b"] = replace(rebooted, ready_since_ms=rebooted.ready_since_ms + 1000)
     api.attempts.clear()
     await reconciler._reconcile()
     written = [path.split("v1alpha1/")[1] for path in api.attempts if "v1alpha1" in path]

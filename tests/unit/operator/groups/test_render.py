@@ -166,7 +166,7 @@ def test_a_lone_member_has_no_unicast_peers() -> None:
     as_read(alone["a"], "Strict")
 
 
-def test_a_lone_member_knows_that_its_group_uses_unicast_unless_it_ran_without_that() -> None:
+def test_a_lone_member_knows_that_its_group_uses_unicast() -> None:
     one = group("web", peers={"mode": "Unicast"})
 
     def alone(before):
@@ -175,8 +175,8 @@ def test_a_lone_member_knows_that_its_group_uses_unicast_unless_it_ran_without_t
     assert as_read(alone({})["a"], "Strict").is_unicast
     assert alone(alone({})) == alone(entries(one)) == alone({})
     assert not any("loneUnicast" in entry for entry in entries(one).values())
-    of_earlier_release = entries_for(group("web"), 7, {"a": MEMBERS["a"]}, RING, NODES)
-    assert alone(of_earlier_release) == of_earlier_release
+    with_multicast = entries_for(group("web"), 7, {"a": MEMBERS["a"]}, RING, NODES)
+    assert alone(with_multicast) == alone({})
 
 
 def test_a_peer_stays_listed_while_it_reports_no_address() -> None:

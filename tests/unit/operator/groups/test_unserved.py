@@ -141,8 +141,7 @@ def test_a_new_operator_keeps_the_unserved_condition():
     [
         ({"fitness": "Recovering"}, "", ""),
         ({"state": "Backup", "fitness": "Failing"}, "NoMaster", "no member has the addresses"),
-        ({"reason": "of a version without fitness"}, "NoLocalPod", "no member has a ready pod"),
-        ({"message": "of an earlier agent", "http_status": None}, "NoLocalPod", "no member has a ready pod"),
+        ({"reason": "in Compatible mode"}, "NoLocalPod", "no member has a ready pod"),
         (
             {"message": "Connection refused", "http_status": 0},
             "MasterCannotServe",
@@ -219,7 +218,7 @@ def test_a_group_of_a_user_whose_master_cannot_serve_is_unserved_and_fits_its_sc
     )
 
 
-@pytest.mark.parametrize("fields", [{}, {"reason": "of a version without fitness"}])
+@pytest.mark.parametrize("fields", [{}, {"reason": "in Compatible mode"}])
 def test_the_node_with_the_only_pod_cannot_leave_without_loss(fields):
     world = serving(**LOCAL)
     pods_on(world, "a", **fields)

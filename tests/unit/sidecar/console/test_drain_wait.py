@@ -198,7 +198,7 @@ def test_with_json_the_progress_goes_to_stderr(demote):
         (web("Serving"), "the open connections continue here after a planned move to a host with drain_for"),
         (web("Off", reason="of a hook"), "a planned move resets the open connections, because of a hook"),
         (
-            web("Serving") | {"client_list": UNSHARED | {"reset_after_s": 3}},
+            web("Serving") | {"client_list": UNSHARED | {"reset_after_s": 3, "unprotected": []}},
             "a planned move resets the open connections, because it needs the list of clients, and no backup has it",
         ),
         (web("Draining", connections=2), "2 connections still need this host"),
