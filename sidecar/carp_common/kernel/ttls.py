@@ -16,8 +16,7 @@ rule that sends a copy of a packet lowers its TTL by one.
 #   232                       in a round
 #   129 to 231                routed by a node without rules, or from a distant client;
 #                             it wraps around, and counts down to 132
-#   25 to 32                  unknown to all nodes, and on its way back to the master
-#   24 and less               sent by version 0.2.0 in case we know it; never reset
+#   32 and less               unknown to all nodes, and on its way back to the master
 
 RING_CLIENT = 234
 """The lowest of the high TTLs that identify a packet as coming straight from a client."""
@@ -37,8 +36,6 @@ routes the packet normally, which lowers the TTL further.
 """
 RING_RETURN = 32
 """The TTL of a packet that no node knows, on its way back to the master."""
-RING_QUIET = 24
-"""The highest TTL of a packet that version 0.2.0 has sent in case this node knows it."""
 
 # ---- connection draining of the sidecar (carp_sidecar/clients/draining) ----
 #
