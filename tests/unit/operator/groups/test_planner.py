@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from carp_operator.api.node import read_carp_node
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.masters import SUCCESSOR_TIMEOUT_S
 from carp_operator.groups.silent_agents import SILENCE_S
@@ -273,6 +274,20 @@ def test_a_split_brain_is_found_by_a_roll_call_and_shown_until_it_ends(cluster: 
     cluster.agents[master].report()
     cluster.reconcile()
     assert cluster.condition("web", "SplitBrain")[0] == "False"
+
+
+def test_a_node_gets_its_first_roll_call_when_its_agent_has_reported():
+    cluster = Cluster()
+    cluster.add_node("new", "10.77.0.9", since="2026-01-01T00:00:00Z")
+    agent = cluster.agents["new"]
+    agent.reporting = False
+    cluster.settle()
+    assert "rollCall" not in agent.carp_node["spec"]
+    assert read_carp_node(agent.carp_node).answered_roll_call == 0
+    agent.reporting = True
+    agent.report()
+    cluster.settle()
+    assert agent.carp_node["spec"]["rollCall"] == agent.carp_node["status"]["rollCall"] == 1_767_225_600_000
 
 
 def test_a_dead_master_gets_only_one_roll_call(cluster: Cluster) -> None:
