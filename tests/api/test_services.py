@@ -258,3 +258,16 @@ def test_an_event_says_which_node_serves_a_service(agents: StubAgents, api: Kube
 
     wait_until(lambda: any(f"node {name}" in note for note in told() for name in NODES), LONG_S, "it is told")
     assert all(address in note for note in told())
+
+
+def test_the_finalizer_of_a_former_load_balancer_does_not_hold_up_a_deletion(agents, api, operator):
+    api.create(carp_pool())
+    old = service("old")
+    old["metadata"]["finalizers"] = ["service.kubernetes.io/load-balancer-cleanup"]
+    api.create(old)
+    (address,) = assigned(api, "old")
+    assert api.get(SERVICE, "old", "default")["metadata"]["finalizers"], "it stays while the Service does"
+    api.delete(SERVICE, "old", "default")
+    api.create(service("new", loadBalancerIP=address))
+    api.wait_gone(SERVICE, "old", "default")
+    assert assigned(api, "new") == [address]

@@ -118,6 +118,11 @@ class CarpPool:
         return any(address in span for span in self.ranges)
 
     @property
+    def has_selector(self) -> bool:
+        """Whether the pool is only for some namespaces or Services."""
+        return self.namespaces != Selector() or self.services != Selector()
+
+    @property
     def usage(self) -> PoolUsage:
         return _USAGE_READER.read(self.status)
 

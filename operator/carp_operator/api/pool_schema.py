@@ -87,18 +87,20 @@ _SPEC = record(
             "take the free ports of that address. By default, only Services of one namespace can."
         ),
         "priority": integer(
-            "If a Service may use several pools, the one with the highest priority is tried first.",
+            "If a Service may use several pools, the one with the highest priority is tried first. "
+            "At the same priority, a pool with a selector comes before one without.",
             -1000,
             1000,
             default=0,
         ),
         "namespaceSelector": record(
             "Selects, by label, the namespaces whose Services may use the pool. By default, all "
-            "may.",
+            "may. A Service that is no longer selected loses its address of this pool.",
             LABEL_SELECTOR,
         ),
         "serviceSelector": record(
-            "Selects, by label, the Services that may use the pool. By default, all may.",
+            "Selects, by label, the Services that may use the pool. By default, all may. A "
+            "Service that is no longer selected loses its address of this pool.",
             LABEL_SELECTOR,
         ),
         "spread": text(

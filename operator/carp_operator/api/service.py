@@ -1,9 +1,9 @@
 """Parses Service objects: which addresses a Service requests, and which ones it has.
 
-To ease a migration, the annotations of MetalLB, kube-vip and Cilium are read too.
+The annotations of MetalLB, kube-vip and Cilium are read too, and act exactly like ours.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
@@ -13,6 +13,7 @@ from carp_protocol.settings.ports import DEFAULT_NODE_PORTS
 
 from .errors import BadObject
 from .group import read_addresses
+from .ignored_annotations import ignored_annotations
 from .names import (
     ADDRESSES_ANNOTATION,
     ASSIGNED_CONDITION,
@@ -34,7 +35,10 @@ _ADDRESS_ANNOTATIONS = (
     "metallb.io/loadBalancerIPs",
     "metallb.universe.tf/loadBalancerIPs",
     "kube-vip.io/loadbalancerIPs",
+    "lbipam.cilium.io/ips",
+    "io.cilium/lb-ipam-ips",
 )
+_POOL_ANNOTATIONS = (POOL_ANNOTATION, "metallb.io/address-pool", "metallb.universe.tf/address-pool")
 _SHARE_ANNOTATIONS = (
     SHARE_ANNOTATION,
     "metallb.io/allow-shared-ip",
@@ -43,8 +47,10 @@ _SHARE_ANNOTATIONS = (
 )
 """The annotations that can hold a sharing key: ours first, followed by those of other load
 balancers."""
-_CILIUM_ADDRESSES = ("lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips")
-_METALLB_POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
+_KUBE_VIP_MARKS = ("kube-vip.io/loadbalancerIPs", "kube-vip.io/vipHost")
+"""The annotations by which a Service shows that kube-vip has served it."""
+CLEANUP_FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
+"""The finalizer that a load balancer removes when a Service is deleted. kubecarp never adds it."""
 _WAITING = "waiting"
 """A marker in the annotation with the last addresses: the Service was waiting for an address."""
 OUR_ANNOTATIONS = (
@@ -103,18 +109,17 @@ class Service:
     """The labels that select its pods."""
     requests: tuple[str, ...] = ()
     """The addresses that it requests, as the user wrote them."""
-    cilium_requests: tuple[str, ...] = ()
-    """The addresses in Cilium's annotation. Releases up to 0.2.0 ignored that annotation, so it
-    does not move a Service that already has an address."""
     external_ips: tuple[IPv4Address | IPv6Address, ...] = ()
     """The addresses in ``spec.externalIPs``. kube-proxy forwards the ports of the Service at these
     addresses too."""
     names_kubecarp: bool = False
     """True if it has one of our annotations."""
     pool: str = ""
-    metallb_pool: str = ""
-    """The pool in MetalLB's annotation, which releases up to 0.2.0 ignored too. A request for a
-    specific address overrides it."""
+    """The name of the pool that it asks for."""
+    pool_annotation: str = POOL_ANNOTATION
+    """The annotation that has this name."""
+    ignored_annotations: tuple[str, ...] = ()
+    """The annotations of other programs that ask for something that kubecarp does not do."""
     unknown_annotation: str = ""
     """An annotation that has our prefix but does not exist, probably a typo."""
     share: str = ""
@@ -140,6 +145,8 @@ class Service:
     has_source_ranges: bool = False
     """Whether ``loadBalancerSourceRanges`` keeps some clients out."""
     egress: EgressFields = field(default_factory=EgressFields)
+    awaited_finalizers: tuple[str, ...] = ()
+    """The finalizers for which its deletion waits. Empty unless a user has deleted it."""
 
     @property
     def reassigned(self) -> bool:
@@ -219,11 +226,7 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
         # from kube-vip has the same address in an annotation too, so duplicates are skipped.
         if (requested_ip := spec.get("loadBalancerIP")) and requested_ip not in requests:
             requests.append(requested_ip)
-        cilium_requests = (
-            [] if requests else _split(_first_annotation(annotations, _CILIUM_ADDRESSES))
-        )
-        pool = annotations.get(POOL_ANNOTATION, "")
-        metallb_pool = "" if pool or requests else _first_annotation(annotations, _METALLB_POOL)
+        pool_annotation = next(filter(annotations.get, _POOL_ANNOTATIONS), POOL_ANNOTATION)
         unknown_annotations = [
             name
             for name in annotations
@@ -246,13 +249,13 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
             endpoint_port=int(spec.get("healthCheckNodePort") or 0) if is_local else 0,
             selector=spec.get("selector") or {},
             requests=tuple(requests),
-            cilium_requests=tuple(cilium_requests),
             external_ips=read_addresses(spec.get("externalIPs") or ()),
             names_kubecarp=not annotations.keys().isdisjoint(OUR_ANNOTATIONS),
-            pool=pool,
-            metallb_pool=metallb_pool,
+            pool=annotations.get(pool_annotation, ""),
+            pool_annotation=pool_annotation,
+            ignored_annotations=ignored_annotations(annotations, spec),
             unknown_annotation=min(unknown_annotations, default=""),
-            share=_first_annotation(annotations, _SHARE_ANNOTATIONS),
+            share=_sharing_key(annotations, requests),
             wants_to_share=bool(annotations.get(SHARE_ANNOTATION)),
             spread=annotations.get(SPREAD_ANNOTATION, ""),
             addresses=tuple(ip_address(entry["ip"]) for entry in ingress if entry.get("ip")),
@@ -263,9 +266,24 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
             node_ports=node_ports,
             has_source_ranges=_has_source_ranges(spec),
             egress=egress,
+            awaited_finalizers=tuple(
+                metadata.get("finalizers") or () if metadata.get("deletionTimestamp") else ()
+            ),
         )
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise BadObject(f"a Service cannot be read: {type(error).__name__}: {error}") from error
+
+
+def _sharing_key(annotations: Mapping[str, str], requests: Sequence[str]) -> str:
+    """Return the key under which the Service may share its address, or "" if it may not.
+
+    kube-vip has no keys, and lets all Services share that ask for the same address.
+    """
+    if key := _first_annotation(annotations, _SHARE_ANNOTATIONS):
+        return key
+    if requests and _first_annotation(annotations, _KUBE_VIP_MARKS):
+        return f"kube-vip {requests[0].lower()}"
+    return ""
 
 
 def _read_egress(annotations: Mapping[str, str], conditions: Mapping[str, Any]) -> EgressFields:

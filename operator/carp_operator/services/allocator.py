@@ -15,7 +15,7 @@ from carp_operator.api.service import Service
 
 from .pools import Address, Pools
 from .requests import AddressProblem, reassign_hint
-from .sharing import can_share, common_port, may_stay_together, why_not_shared
+from .sharing import common_port, may_stay_together, why_not_allowed, why_not_shared
 
 
 class Basis(Enum):
@@ -28,7 +28,7 @@ class Basis(Enum):
     JOIN = auto()
     """Another Service with the same sharing key has the address."""
     KEEP = auto()
-    """The Service already has the address, and keeps it even if its pool has changed."""
+    """The Service already has the address, and keeps it even if its pool has lost that range."""
 
 
 class AddressAllocator:
@@ -84,6 +84,10 @@ class AddressAllocator:
         self._assigned[service.key][address.version] = address
         self.users.setdefault(address, []).append(service)
 
+    def take_back(self, service: Service, address: Address) -> None:
+        """Leave the Service without this address. It stays in ``users``, as in ``give``."""
+        del self._assigned[service.key][address.version]
+
     def given(self, service: Service) -> Mapping[int, Address]:
         """Return the addresses assigned to a Service, by IP version."""
         return self._assigned[service.key]
@@ -93,7 +97,7 @@ class AddressAllocator:
         return [
             user
             for user in self.users.get(address, ())
-            if self.given(user)[address.version] == address
+            if self.given(user).get(address.version) == address
         ]
 
     def invite(self, service: Service) -> None:
@@ -163,26 +167,16 @@ class AddressAllocator:
 
     def _refuse_sharing(self, address: Address, service: Service) -> AddressProblem | None:
         """Return why the Service cannot share the address with all Services that use it."""
-        users = self.users.get(address, [])
-        others = [user for user in users if user is not service]
-        if not others:
-            return None
+        others = [user for user in self.users.get(address, ()) if user is not service]
         is_open = self._is_shareable_across_namespaces(address)
-        if all(can_share(service, other, across_namespaces=is_open) for other in others):
-            return None
-        message = (
-            f"Service {users[0].key} has {address}; ask for another address. Two Services can "
-            "share one if both have the same annotation kubecarp.io/share, different ports, and "
-            "the same externalTrafficPolicy; with Local, the same namespace and selector as well"
-        )
-        if not is_open and any(other.namespace != service.namespace for other in others):
-            message += ". In different namespaces, their CarpPool needs shareAcrossNamespaces: true"
-        return AddressProblem(ServiceReason.ADDRESS_TAKEN, message)
+        for other in others:
+            if conflict := why_not_allowed(service, other, across_namespaces=is_open):
+                return AddressProblem(ServiceReason.ADDRESS_TAKEN, _taken(address, other, conflict))
+        return None
 
     def _refuse_join(self, address: Address, service: Service) -> AddressProblem | None:
         """Return why the Service may not move to an address that other Services already use."""
-        owner = self.pools.owner(address)
-        if owner and (problem := self._refuse_pool(owner, service)):
+        if problem := self.wrong_pool(address, service):
             return problem
         if self.has_to_leave(address, service):
             return AddressProblem(ServiceReason.NOT_ALLOWED, f"{address} is not for this Service")
@@ -211,13 +205,12 @@ class AddressAllocator:
                 ServiceReason.ADDRESS_TAKEN,
                 f"{address} is the address of the control plane; ask for another address",
             )
-        pool = self.pools.owner(address)
-        if pool is None:
+        if self.pools.owner(address) is None:
             return AddressProblem(
                 ServiceReason.NOT_IN_POOL,
                 f"{address} is in no CarpPool; ask for another address, or add it to a pool",
             )
-        if problem := self._refuse_pool(pool, service):
+        if problem := self.wrong_pool(address, service):
             return problem
         if not self.pools.is_usable(address):
             return AddressProblem(
@@ -273,7 +266,8 @@ class AddressAllocator:
             if named is None:
                 return AddressProblem(
                     ServiceReason.NO_POOL,
-                    f"there is no CarpPool {service.pool}; correct the annotation kubecarp.io/pool",
+                    f"there is no CarpPool {service.pool}; create it, or correct the annotation "
+                    f"{service.pool_annotation}",
                 )
             return self._refuse_pool(named, service) or [named]
         allowed = [
@@ -287,7 +281,7 @@ class AddressAllocator:
                 "kubecarp.io/pool, which a pool with autoAssign: false needs"
             )
             return AddressProblem(ServiceReason.NO_POOL, message)
-        return sorted(allowed, key=lambda pool: (-pool.priority, pool.name))
+        return sorted(allowed, key=lambda pool: (-pool.priority, not pool.has_selector, pool.name))
 
     def suits(self, address: Address, service: Service) -> bool:
         """Return whether the address is in one of the pools that would be tried for the Service."""
@@ -297,18 +291,31 @@ class AddressAllocator:
             pool is owner for pool in candidates
         )
 
-    def is_in_another_pool(self, address: Address, service: Service) -> bool:
-        """Return whether the Service requests a pool, but the address is in a different one."""
-        owner = self.pools.owner(address)
-        return owner is not None and service.pool not in ("", owner.name)
+    def wrong_pool(self, address: Address, service: Service) -> AddressProblem | None:
+        """Return why the pool of the address is not for the Service, or None if it is.
+
+        An address that was removed from its pool still counts as one of that pool, so a Service
+        that asks for the pool keeps the address until a user reassigns it.
+        """
+        name = self.pools.name_of(address)
+        if name and service.pool not in ("", name):
+            message = (
+                f"{address} is an address of CarpPool {name}, but {service.pool_annotation} asks "
+                f"for {service.pool}; change one of the two"
+            )
+            return AddressProblem(ServiceReason.NOT_ALLOWED, message)
+        pool = self.pools.named(name)
+        return self._refuse_pool(pool, service) if pool else None
+
+    def in_wrong_pool(self, addresses: Iterable[Address], service: Service) -> list[Address]:
+        """Return the addresses that the Service loses. That needs the labels of its namespace."""
+        if service.namespace not in self.namespaces:
+            return []
+        return [address for address in addresses if self.wrong_pool(address, service)]
 
     def has_to_leave(self, address: Address, service: Service) -> bool:
-        """Return whether a Service that requests no specific address must release this address.
-
-        Only a user can force a Service to move, with an annotation or with ``kubectl carp
-        reassign``.
-        """
-        if self.is_in_another_pool(address, service):
+        """Return whether a Service that requests no specific address must release this address."""
+        if self.wrong_pool(address, service):
             return True
         return service.reassigned and (
             not self.suits(address, service) or self.find_fault(address, service) is not None
@@ -344,3 +351,16 @@ class AddressAllocator:
             message = f"{fault}; if it is the address of the control plane, {remedy}"
             return AddressProblem(ServiceReason.CONTROL_PLANE_ADDRESS, message)
         return None
+
+
+def _taken(address: Address, user: Service, conflict: str) -> str:
+    """Build the message for an address that ``user`` has, and cannot share due to ``conflict``."""
+    if user.awaited_finalizers:
+        return (
+            f"Service {user.key} has {address} until its deletion ends, which waits for the "
+            f"finalizer {user.awaited_finalizers[0]}; remove that if its program is gone"
+        )
+    return (
+        f"Service {user.key} has {address}, and the two cannot share it, because {conflict}; "
+        "change that, or ask for another address"
+    )

@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv6Address
 
 from carp_operator.api.service import Service
 
-from .sharing import can_share
+from .sharing import why_not_allowed
 
 Address = IPv4Address | IPv6Address
 
@@ -59,7 +59,7 @@ def _blockers(move: Move, users: Mapping[Address, Sequence[Service]]) -> set[tup
         (other.key, address)
         for address in move.wants
         for other in users.get(address, ())
-        if not can_share(move.service, other)
+        if why_not_allowed(move.service, other)
     }
 
 
@@ -68,7 +68,7 @@ def _without_competing_moves(moves: Sequence[Move]) -> list[Move]:
     chosen: list[Move] = []
     for move in moves:
         if all(
-            move.wants.isdisjoint(other.wants) or can_share(move.service, other.service)
+            move.wants.isdisjoint(other.wants) or not why_not_allowed(move.service, other.service)
             for other in chosen
         ):
             chosen.append(move)

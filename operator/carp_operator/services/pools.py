@@ -10,6 +10,8 @@ from .records import AddressRecords
 
 Address = IPv4Address | IPv6Address
 
+UNKNOWN_POOL = "services"
+"""The pool name for an address whose pool and group were both deleted while no operator ran."""
 _MAX_NAMED_RANGES = 4
 
 
@@ -55,6 +57,13 @@ class Pools:
         if address not in self._owners:
             self._owners[address] = next((pool for pool in self.pools if address in pool), None)
         return self._owners[address]
+
+    def name_of(self, address: Address) -> str:
+        """Return the name of the pool that has or had the address, or "" if that is not known."""
+        if owner := self.owner(address):
+            return owner.name
+        former = self.made.get(address, UNKNOWN_POOL)
+        return former if former != UNKNOWN_POOL or self.named(former) else ""
 
     def named(self, name: str) -> CarpPool | None:
         """Return the pool with this name, if there is one."""

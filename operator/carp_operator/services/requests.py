@@ -1,12 +1,12 @@
-"""Parses which addresses a Service requests, in our annotations or another load balancer's."""
+"""Validates the addresses that a Service requests."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from ipaddress import ip_address
 
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import OUR_ANNOTATIONS, Service
 
-from .pools import Address, Pools
+from .pools import Address
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,23 +23,6 @@ class AddressProblem:
 def reassign_hint(service: Service) -> str:
     """Return the part of a message that tells the user how to request another address."""
     return f"run `kubectl carp reassign {service.key}`"
-
-
-def with_foreign_requests(service: Service, pools: Pools) -> Service:
-    """Apply Cilium's annotation for addresses and MetalLB's annotation for a pool.
-
-    The two annotations apply only when a Service gets its first addresses, or when a user asks to
-    reassign it. Releases up to 0.2.0 ignored both, and an upgrade must not move a Service. The name
-    of a pool that exists only in MetalLB is ignored, so that the Service still gets an address.
-    """
-    has_had_address = bool(service.addresses or service.last_addresses)
-    if has_had_address and not service.reassigned:
-        return service
-    if service.cilium_requests:
-        service = replace(service, requests=service.cilium_requests)
-    if pools.named(service.metallb_pool):
-        service = replace(service, pool=service.metallb_pool)
-    return service
 
 
 def read_requests(service: Service) -> dict[int, Address] | AddressProblem:

@@ -9,10 +9,15 @@ from carp_operator.api.names import SHARE_ANNOTATION
 from carp_operator.api.service import Service
 
 
-def can_share(one: Service, other: Service, *, across_namespaces: bool = False) -> bool:
-    """Return whether one Service may get the address of the other."""
-    is_allowed = across_namespaces or one.namespace == other.namespace
-    return is_allowed and not why_not_joined(one, other)
+def why_not_allowed(one: Service, other: Service, *, across_namespaces: bool = False) -> str:
+    """Explain why one Service may not get the address of the other, or return "" if it may."""
+    if conflict := why_not_joined(one, other):
+        return conflict
+    if one.namespace != other.namespace and not across_namespaces:
+        return (
+            "they are in different namespaces, and their CarpPool lacks shareAcrossNamespaces: true"
+        )
+    return ""
 
 
 def why_not_joined(one: Service, other: Service) -> str:
@@ -59,7 +64,9 @@ def _is_local(service: Service) -> bool:
 
 def _conflict(first: Service, second: Service) -> str | None:
     """Describe the first setting in which the Services are incompatible, if there is one."""
-    if not first.share or first.share != second.share:
+    if not (first.share and second.share):
+        return f"they do not both have the annotation {SHARE_ANNOTATION}"
+    if first.share != second.share:
         return f"their values of {SHARE_ANNOTATION} differ"
     if port := common_port(first, second):
         return f"both have port {port}"

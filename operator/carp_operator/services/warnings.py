@@ -6,7 +6,7 @@ decide on that.
 
 from collections.abc import Iterator, Sequence
 
-from carp_operator.api.group import read_addresses
+from carp_operator.api.ignored_annotations import CONSEQUENCES
 from carp_operator.api.names import ADDRESSES_ANNOTATION, SHARE_ANNOTATION
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
@@ -31,7 +31,7 @@ def find_warning(
     for address in addresses:
         if warning := _find_unshared(register, service, address):
             return warning
-    if ignored := next(_ignored_requests(register, service, addresses), None):
+    if ignored := next(_ignored_requests(register, service), None):
         return AddressProblem(ServiceReason.REQUEST_IGNORED, ignored)
     return None
 
@@ -97,26 +97,10 @@ def _how_to_join(allocator: AddressAllocator, service: Service, address: Address
     return f"{reassign_hint(service)} to move there"
 
 
-def _ignored_requests(
-    allocator: AddressAllocator, service: Service, addresses: Sequence[Address]
-) -> Iterator[str]:
-    """Yield a message for each address or pool that the Service requests in vain."""
-    move_or_remove = f"{reassign_hint(service)} to move there, or remove the annotation"
-    # Releases up to 0.2.0 ignored these annotations of Cilium and MetalLB, so the annotations never
-    # move a Service that already has an address.
-    for address in read_addresses(service.cilium_requests):
-        if address not in addresses:
-            yield f"an annotation of Cilium asks for {address}; {move_or_remove}"
-    if service.metallb_pool:
-        asks = f"an annotation of MetalLB asks for the pool {service.metallb_pool}"
-        pool = allocator.pools.named(service.metallb_pool)
-        if pool is None:
-            yield (
-                f"{asks}, but there is no CarpPool {service.metallb_pool}; name a CarpPool there, "
-                "or remove the annotation"
-            )
-        elif not all(address in pool for address in addresses):
-            yield f"{asks}; {move_or_remove}"
+def _ignored_requests(allocator: AddressAllocator, service: Service) -> Iterator[str]:
+    """Yield a message for each annotation and external IP that the Service has in vain."""
+    for name in service.ignored_annotations:
+        yield f"kubecarp does not obey {name}, so {CONSEQUENCES[name]}"
     for address in service.external_ips:
         # An address that is in use, or in no pool, may be served by a host, a group or a router. So
         # we report only a free address that is in a pool.

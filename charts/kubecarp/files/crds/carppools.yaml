@@ -108,11 +108,13 @@ spec:
                 format: int32
                 minimum: -1000
                 maximum: 1000
-                description: If a Service may use several pools, the one with the highest priority is tried first.
+                description: If a Service may use several pools, the one with the highest priority is tried first. At the
+                  same priority, a pool with a selector comes before one without.
                 default: 0
               namespaceSelector:
                 type: object
-                description: Selects, by label, the namespaces whose Services may use the pool. By default, all may.
+                description: Selects, by label, the namespaces whose Services may use the pool. By default, all may. A Service
+                  that is no longer selected loses its address of this pool.
                 properties: &id001
                   matchLabels:
                     type: object
@@ -159,7 +161,8 @@ spec:
                             description: A value.
               serviceSelector:
                 type: object
-                description: Selects, by label, the Services that may use the pool. By default, all may.
+                description: Selects, by label, the Services that may use the pool. By default, all may. A Service that is
+                  no longer selected loses its address of this pool.
                 properties: *id001
               spread:
                 type: string

@@ -210,7 +210,6 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
     yield from _check_node_ports(cluster, groups)
     yield from _check_specs(cluster, snapshot)
     yield from _check_dead_pods(cluster)
-    yield from _check_pool_selectors(cluster)
     for service in cluster.services(any_type=True):
         yield from (replace(finding, word=service.key) for finding in egress_findings(service))
     checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[Finding]]]] = [
@@ -278,34 +277,6 @@ def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iter
     for service in cluster.services():
         if warning := exposure_warning(service, open_groups):
             yield Finding(Level.LOOK, service.key, warning)
-
-
-def _check_pool_selectors(cluster: Cluster) -> Iterator[Finding]:
-    """Note each Service that keeps an address which its pool would no longer give to it."""
-    # Of two pools with the same address, the older one owns it.
-    pools = sorted(cluster.pools(optional=True), key=lambda pool: (pool.created, pool.uid))
-    if not pools:
-        return
-    namespaces = cluster.foreign_objects(paths.namespaces())
-    if namespaces is None:
-        message = "their selectors were not checked, because you may not list namespaces"
-        yield Finding(Level.NOTE, "pools", message)
-        return
-    labels = {body["metadata"]["name"]: body["metadata"].get("labels", {}) for body in namespaces}
-    for service in cluster.services():
-        if not service.condition or service.namespace not in labels:
-            continue
-        for address in service.addresses:
-            pool = next((pool for pool in pools if address in pool), None)
-            if pool and not (
-                pool.namespaces.matches(labels[service.namespace])
-                and pool.services.matches(service.labels)
-            ):
-                message = (
-                    f"it keeps {address}, although CarpPool {pool.name} does not select it; "
-                    "to revoke the address, reassign or delete the Service"
-                )
-                yield Finding(Level.NOTE, service.key, message)
 
 
 def _check_dead_pods(cluster: Cluster) -> Iterator[Finding]:

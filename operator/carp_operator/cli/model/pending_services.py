@@ -48,12 +48,11 @@ def awaited_pools(
     """
     if not _waits(service):
         return []
-    requested = read_addresses(service.requests or service.cilium_requests)
+    requested = read_addresses(service.requests)
     if len(requested) >= len(service.versions):
         return [pool.name for pool in pools if any(address in pool for address in requested)]
-    named = [pool.name for pool in pools if pool.name == (service.pool or service.metallb_pool)]
-    if named or service.pool:
-        return named
+    if service.pool:
+        return [pool.name for pool in pools if pool.name == service.pool]
     labels = namespaces.get(service.namespace)
     candidates = [
         pool

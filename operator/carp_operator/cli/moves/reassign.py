@@ -29,10 +29,10 @@ _FAILURE_REASONS = (
 )
 """If a Service keeps its address and has one of these reasons, the command has failed."""
 
-_HELP = """Moves Services to a new address if theirs is not in a CarpPool that selects them.
+_HELP = """Moves Services to a new address if theirs is no longer in a CarpPool.
 
-A Service keeps its address when its pool is changed or deleted. This command moves it to the pools
-as they are now. Its clients have to switch to the new address, so this never happens automatically.
+A Service keeps its address when its pool is deleted or loses that range. This command moves it to
+the pools as they are now. Its clients have to switch to the new address, so you choose the moment.
 If no address is free, the Service keeps its current one; run the command again later.
 
 If you name a Service that has an address of another load balancer, it gets one of kubecarp instead.

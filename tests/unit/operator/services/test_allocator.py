@@ -33,9 +33,8 @@ NOT_FOR_THESE_LABELS = AddressProblem(
     ServiceReason.NOT_ALLOWED, "CarpPool lan is not for Services with these labels (serviceSelector)"
 )
 NO_ROOM = taken(
-    "Service default/loner has 10.77.0.200; ask for another address. Two Services can share one if both "
-    "have the same annotation kubecarp.io/share, different ports, and the same externalTrafficPolicy; with Local, the "
-    "same namespace and selector as well"
+    "Service default/loner has 10.77.0.200, and the two cannot share it, because they do not both have the annotation "
+    "kubecarp.io/share; change that, or ask for another address"
 )
 PORT_CLASH = "10.77.0.200 is in the externalIPs of Service default/shop, which has port 80/TCP too"
 
@@ -115,8 +114,9 @@ def test_an_address_outside_the_subnets_of_the_nodes_is_refused():
             Basis.JOIN,
             replace(MAIL, namespace="far"),
             taken(
-                NO_ROOM.message.replace(LONER.key, "far/mail")
-                + ". In different namespaces, their CarpPool needs shareAcrossNamespaces: true"
+                "Service far/mail has 10.77.0.200, and the two cannot share it, because they are in different "
+                "namespaces, and their CarpPool lacks shareAcrossNamespaces: true; change that, or ask for another "
+                "address"
             ),
         ),
         "keep during an edit": (Basis.KEEP, SHOP, None),
@@ -143,7 +143,8 @@ def test_a_service_does_not_join_an_address_of_a_pool_for_others_or_of_another_t
     assert_outcome(allocator(pools=[pool(**FOR_MAIL)]), Basis.JOIN, NOT_FOR_THESE_LABELS)
     assert allocator().give(replace(WEB, pool="lan"), ADDRESS, Basis.JOIN) is None
     assert allocator().give(replace(WEB, pool="dmz"), ADDRESS, Basis.JOIN) == AddressProblem(
-        ServiceReason.NOT_ALLOWED, "10.77.0.200 is not for this Service"
+        ServiceReason.NOT_ALLOWED,
+        "10.77.0.200 is an address of CarpPool lan, but kubecarp.io/pool asks for dmz; change one of the two",
     )
 
 
@@ -226,7 +227,9 @@ def test_the_open_pools_are_tried_by_priority_and_name_and_a_named_pool_alone():
         "for others": ("lan", NOT_FOR_THESE_LABELS),
         "unknown": (
             "dmz",
-            AddressProblem(ServiceReason.NO_POOL, "there is no CarpPool dmz; correct the annotation kubecarp.io/pool"),
+            AddressProblem(
+                ServiceReason.NO_POOL, "there is no CarpPool dmz; create it, or correct the annotation kubecarp.io/pool"
+            ),
         ),
         "none named": (
             "",
@@ -253,7 +256,7 @@ def test_a_namespace_that_is_not_known_yet_has_no_labels():
         "sound": ({}, False),
         "faulty": ({"of_hosts": OF_A_NODE}, True),
         "in no pool": ({"pools": [pool(addresses="10.77.0.201")]}, True),
-        "of a pool for others": ({"pools": [pool(**FOR_MAIL)]}, True),
+        "of a pool without autoAssign": ({"pools": [pool(autoAssign=False)]}, True),
     },
 )
 def test_an_address_is_left_only_if_it_is_faulty_or_unsuitable_and_the_user_asks(facts, leaves):

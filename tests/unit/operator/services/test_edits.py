@@ -328,37 +328,6 @@ def test_the_annotation_of_cilium_chooses_the_address(cluster, annotation):
     assert cluster.said("far")[0] == "NotInPool"
 
 
-def test_an_upgrade_moves_no_service_whose_annotation_of_cilium_was_ignored(cluster):
-    cluster.service("web", FIRST, annotations={"lbipam.cilium.io/ips": THIRD})
-    cluster.rest()
-    assert (cluster.addresses("web"), cluster.said("web")[0]) == ([FIRST], "RequestIgnored")
-    cluster.reassign("web")
-    cluster.rest()
-    assert cluster.said("web") == ("Assigned", THIRD)
-
-
-@pytest.mark.parametrize("annotation", ["metallb.io/address-pool", "metallb.universe.tf/address-pool"])
-def test_the_annotation_of_metallb_chooses_the_pool_of_a_first_address(cluster, annotation):
-    cluster.pool("dmz", "10.77.0.200-10.77.0.201", autoAssign=False)
-    cluster.service("new", annotations={annotation: "dmz"})
-    cluster.service("old", FIRST, annotations={annotation: "dmz"})
-    cluster.service("ours", annotations={annotation: "dmz", "kubecarp.io/pool": "lan"})
-    cluster.rest()
-    assert cluster.said("new")[0] == cluster.said("ours")[0] == "Assigned"
-    assert (cluster.addresses("old"), cluster.said("old")[0]) == ([FIRST], "RequestIgnored")
-    cluster.reassign("old")
-    cluster.rest()
-    assert sorted(cluster.addresses("new") + cluster.addresses("old")) == ["10.77.0.200", "10.77.0.201"]
-
-
-def test_a_service_that_names_a_pool_which_only_metallb_had_gets_an_address_and_a_warning(cluster):
-    cluster.service("web", annotations={"metallb.io/address-pool": "gone"})
-    cluster.rest()
-    assert cluster.addresses("web")
-    assert cluster.said("web")[0] == "RequestIgnored"
-    assert "there is no CarpPool gone" in cluster.said("web")[1]
-
-
 @pytest.mark.parametrize("request_", [{}, {"loadBalancerIP": "192.0.2.1"}], ids=["assigned", "waiting"])
 def test_an_address_outlasts_its_pool_and_its_group_whatever_the_condition_says(cluster, request_):
     cluster.service("web", FIRST, **request_)
@@ -372,3 +341,16 @@ def test_an_address_outlasts_its_pool_and_its_group_whatever_the_condition_says(
     cluster.begin()
     cluster.rest()
     assert cluster.serving(FIRST)
+
+
+@pytest.mark.parametrize("has_condition", [True, False])
+def test_a_new_installation_without_a_pool_revives_no_address(cluster, has_condition):
+    """The Service has gone back to another load balancer, and still has what kubecarp once wrote."""
+    cluster.service("web", FIRST)
+    cluster.rest()
+    left = cluster.objects[Kind.SERVICE]["web"]
+    fresh = ServiceWorld()
+    fresh.put(Kind.SERVICE, left)
+    fresh.write_status(Kind.SERVICE, "web", left["status"] | ({} if has_condition else {"conditions": []}))
+    fresh.rest()
+    assert (fresh.groups(), fresh.addresses("web"), fresh.said("web")) == ({}, [FIRST], ("", ""))

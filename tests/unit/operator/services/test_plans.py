@@ -62,17 +62,13 @@ def test_a_service_says_once_which_node_serves_it(cluster: ServiceWorld) -> None
     assert serving() != first
 
 
-@pytest.mark.parametrize("how", ["reassign", "annotation"])
-def test_a_service_keeps_its_address_while_the_new_one_does_not_run(cluster: ServiceWorld, how: str) -> None:
+def test_a_reassigned_service_keeps_its_address_while_the_new_one_does_not_run(cluster: ServiceWorld) -> None:
     cluster.service("web")
     cluster.rest()
     before = cluster.addresses("web")
-    if how == "reassign":
-        cluster.delete(Kind.POOL, "lan")
+    cluster.delete(Kind.POOL, "lan")
     cluster.pool("wrong", "10.77.0.220", group={"interface": {"name": "eht0"}})
-    cluster.service("web", annotations={"kubecarp.io/pool": "wrong"} if how == "annotation" else {})
-    if how == "reassign":
-        cluster.reassign("web")
+    cluster.reassign("web")
     cluster.rest()
     assert cluster.addresses("web") == before
     assert "3 nodes without an interface eht0" in cluster.said("web")[1]

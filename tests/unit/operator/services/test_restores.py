@@ -142,9 +142,8 @@ def test_services_get_no_annotation_that_0_2_0_takes_for_a_typing_error(original
     assert annotations == {"status.kubecarp.io/addresses": "10.77.0.110"}
 
 
-@pytest.mark.parametrize("waits, expected", [(False, "10.77.0.110"), (True, "10.77.0.101")])
-def test_a_restored_service_that_waited_for_a_full_pool_keeps_its_former_address(waits, expected):
-    """One that did not wait has asked for the pool after the annotation was written."""
+@pytest.mark.parametrize("waits, expected", [(False, ["10.77.0.110"]), (True, [])])
+def test_a_restored_service_does_not_get_its_former_address_of_another_pool(waits, expected):
     cluster = ServiceWorld()
     cluster.pool("lan", "10.77.0.101")
     cluster.pool("dmz", "10.77.0.110")
@@ -153,7 +152,7 @@ def test_a_restored_service_that_waited_for_a_full_pool_keeps_its_former_address
     last = last_addresses_text([ip_address("10.77.0.101")], waits=waits)
     cluster.service("web", annotations={LAST_ADDRESSES_ANNOTATION: last, "kubecarp.io/pool": "dmz"})
     cluster.rest()
-    assert cluster.addresses("web") == [expected]
+    assert cluster.addresses("web") == expected
 
 
 @pytest.mark.parametrize("is_reassigned, expected", [(False, "10.77.0.101"), (True, "10.77.0.110")])

@@ -132,7 +132,7 @@ def test_local_services_do_not_join_because_the_same_selector_finds_other_pods()
     put(world, "ingress", **local(32000))
     put(world, "git", **local(31000))
     assert users(world) == {"ingress"}
-    assert "with Local, the same namespace" in world.said("git")[1]
+    assert "Local and the pods of different namespaces" in world.said("git")[1]
 
 
 def test_a_local_service_learns_why_it_cannot_join():
