@@ -7,11 +7,19 @@ import yaml
 
 from chart.conftest import cluster_helm, crds
 from chart.helm import NAMESPACE, RELEASE, HelmError, one_of
-from chart.installation import EXEC_CHECK, MONITORING, install, metrics_ports, upgrade
+from chart.installation import (
+    EXEC_CHECK,
+    MONITORING,
+    OLD_VALUES,
+    assert_old_values_survive,
+    install,
+    metrics_ports,
+    upgrade,
+)
 from chart.rendered import containers
 from lab.fakes.manifests import carp_group
 from lab.kube.kube_fixtures import api, control_plane, shared_control_plane
-from lab.released import RELEASES, unpack
+from lab.released import LAST_RELEASE, RELEASES, unpack
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 
@@ -25,6 +33,13 @@ VALUES = {
 VALUES["0f87029"] = VALUES["09c477a"] | {"detour": {"clusterIPs": True, "resources": {"requests": {"memory": "32Mi"}}}}
 VALUES = {release: VALUES.get(release, VALUES["0f87029"]) for release in RELEASES}
 SECRETS_ROLE = "rbac.authorization.k8s.io/v1/Role", "kubecarp-node", NAMESPACE
+RETIRED = {
+    ("Role", "kubecarp-node"),
+    ("RoleBinding", "kubecarp-node"),
+    ("ValidatingAdmissionPolicy", f"kubecarp-old-fields.{NAMESPACE}"),
+    ("ValidatingAdmissionPolicyBinding", f"kubecarp-old-fields.{NAMESPACE}"),
+}
+"""The only objects of earlier charts that an upgrade may delete."""
 
 
 def installed(helm):
@@ -63,13 +78,13 @@ def test_two_upgrades_keep_names_ports_and_values(cluster_helm, control_plane, t
     control_plane.install(MONITORING)
     install(cluster_helm, chart=unpack(release, tmp_path) / "charts/kubecarp", values=VALUES[release])
     before = installed(cluster_helm)
-    for may_go in set(), {("Role", "kubecarp-node"), ("RoleBinding", "kubecarp-node")}:
+    for _ in range(2):
         if way == "--values":
             notes = upgrade(cluster_helm, values=VALUES[release])
         else:
             notes = upgrade(cluster_helm, way)
         after = installed(cluster_helm)
-        assert names(before) - names(after) <= may_go
+        assert names(before) - names(after) == names(before) & RETIRED
         assert settings(after) == settings(before)
         assert "--kube-proxy-port=10256" in containers(after)["agent"]["args"]
         assert ("node.sidecar.probePort is now sidecar.probePort" in notes) == (release == "211f64c")
@@ -77,11 +92,15 @@ def test_two_upgrades_keep_names_ports_and_values(cluster_helm, control_plane, t
             assert detour_settings(before) <= detour_settings(after)
 
 
-def test_the_first_release_keeps_its_exec_checks_and_its_pods_keep_their_rights(cluster_helm, api, tmp_path):
+@pytest.mark.parametrize("words", [(), ("--reuse-values",), ("--reset-then-reuse-values",)], ids=" ".join)
+def test_stored_old_values_keep_the_daemonset_and_its_folder(cluster_helm, api, tmp_path, words):
+    install(cluster_helm, chart=unpack(LAST_RELEASE, tmp_path) / "charts/kubecarp", values=OLD_VALUES)
+    assert_old_values_survive(cluster_helm, api, *words)
+
+
+def test_the_first_release_keeps_its_exec_checks_and_its_agents_lose_access_to_secrets(cluster_helm, api, tmp_path):
     install(cluster_helm, chart=unpack("211f64c", tmp_path) / "charts/kubecarp")
-    template = api.get("apps/v1/DaemonSet", "kubecarp-node", NAMESPACE)["spec"]["template"]
-    metadata = {"name": "old", "namespace": NAMESPACE, "labels": {"app.kubernetes.io/part-of": "kubecarp"}}
-    api.create({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]})
+    assert api.find(*SECRETS_ROLE)
     api.create(carp_group("checked", healthChecks=[EXEC_CHECK]))
     before = installed(cluster_helm)
     with pytest.raises(HelmError, match=r"CarpGroups: checked\..*sidecar\.allowExecChecks=true"):
@@ -90,9 +109,4 @@ def test_the_first_release_keeps_its_exec_checks_and_its_pods_keep_their_rights(
 
     upgrade(cluster_helm, "--reuse-values", "--set", "sidecar.allowExecChecks=true")
     assert "--allow-exec" in containers(installed(cluster_helm))["sidecar"]["args"]
-    upgrade(cluster_helm, "--reuse-values")
-    assert api.find(*SECRETS_ROLE), "an old pod is left"
-    api.delete("v1/Pod", "old", NAMESPACE)
-    api.wait_gone("v1/Pod", "old", NAMESPACE)
-    upgrade(cluster_helm, "--reuse-values")
     assert not api.find(*SECRETS_ROLE)

@@ -114,6 +114,36 @@ class Installation:
 
 EXEC_CHECK = {"name": "program", "exec": {"command": ["/bin/true"]}}
 
+OLD_VALUES = {
+    "layout": "node",
+    "node": {"hostPath": "/srv/kubecarp", "nodeSelector": {"edge": "yes"}},
+    "rbac": {"oldAgents": False},
+}
+"""What Helm has stored for a user who began with the first release."""
+
+
+def daemonset_placement(api):
+    """Return the name and UID of the only DaemonSet, its folders on a node, and its node selector."""
+    (daemonset,) = api.list("apps/v1/DaemonSet", NAMESPACE)
+    pod = daemonset["spec"]["template"]["spec"]
+    return {
+        "name": daemonset["metadata"]["name"],
+        "uid": daemonset["metadata"]["uid"],
+        "folders": {volume["hostPath"]["path"] for volume in pod["volumes"] if "hostPath" in volume},
+        "nodeSelector": pod["nodeSelector"],
+    }
+
+
+def assert_old_values_survive(helm, api, *words):
+    """Upgrade a release that has OLD_VALUES without passing them again, and roll it back."""
+    before = daemonset_placement(api)
+    assert (before["name"], before["nodeSelector"].get("edge")) == ("kubecarp-node", "yes"), before
+    assert "/srv/kubecarp" in before["folders"], before
+    for command in ("upgrade", RELEASE, str(CHART), *words), ("rollback", RELEASE):
+        helm.run(*command, "--namespace", NAMESPACE)
+        after = daemonset_placement(api)
+        assert after == before, f"the {command[0]} has changed {before} to {after}"
+
 
 def metrics_ports(objects):
     return [containers(objects)[name]["ports"][0]["containerPort"] for name in ("sidecar", "agent", "operator")]
