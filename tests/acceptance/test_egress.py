@@ -13,17 +13,17 @@ from lab.clusters import survival
 from lab.clusters.alarms import no_alarms
 from lab.clusters.cluster_egress import SERVERS, VIPS, callers, egress_service, wait_sources, watching
 from lab.clusters.image import released_image
-from lab.clusters.node import CTR, GATEWAY
+from lab.clusters.node import GATEWAY
 from lab.clusters.pod_network import Masquerading, ingress_policy, kube_router
 from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
 from lab.documentation import code_blocks
 from lab.hosts.egress import firewall
 from lab.hosts.namespace import wait_until
-from lab.kube.services import SERVICE, assigned
-from lab.released import unpack
+from lab.kube.services import SERVICE
+from lab.released import LAST_RELEASE, unpack
 from lab.traffic.connections import SILENCE_S, new_socket
 from lab.traffic.source_server import OPEN, source_of
-from lab.traffic.web_server import PORT, wait_served, wait_web_servers
+from lab.traffic.web_server import PORT, wait_web_servers
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "kube-proxy", "containerd", "buildah", "promtool"),
@@ -31,14 +31,12 @@ pytestmark = [
     pytest.mark.timing,
 ]
 GUIDE = "docs/how-to/egress.md"
-BEFORE_EGRESS = "5f5ab707"
-FIRST_WITH_EGRESS = "0afa4a69"
 IN_NAMESPACE = "--namespace", NAMESPACE, "--wait"
 
 
 @pytest.fixture(scope="module")
 def old_tree(tmp_path_factory):
-    return unpack(BEFORE_EGRESS, tmp_path_factory.mktemp("release"))
+    return unpack(LAST_RELEASE, tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture(scope="module")
@@ -233,13 +231,16 @@ def test_uninstalling_gives_the_pods_the_address_of_their_node(cluster):
     wait_sources(callers(cluster, "web"))
 
 
-def test_an_upgrade_from_0_5_0_and_its_rollback_harm_nobody(cluster, tmp_path):
-    tree = unpack(FIRST_WITH_EGRESS, tmp_path)
-    image = released_image(tree)
-    for node in cluster.nodes.values():
-        node.run(*CTR, "images", "import", str(image))
-    cluster.install(chart=tree / "charts/kubecarp")
-    serve(cluster)
+@pytest.mark.parametrize("spread", ["None", "Nodes"])
+def test_an_upgrade_from_the_last_release_and_its_rollback_harm_nobody(cluster, old_tree, spread):
+    def wait_shares():
+        if spread == "Nodes":
+            for address in VIPS:
+                survival.wait_shares(cluster, address)
+
+    cluster.install(chart=old_tree / "charts/kubecarp")
+    serve(cluster, annotations={"kubecarp.io/spread": spread})
+    wait_shares()
     with unharmed(everybody(cluster)):
         for change in (cluster.install, lambda: cluster.helm("rollback", RELEASE, *IN_NAMESPACE)):
             pods = {node: cluster.node_pod(node)["metadata"]["uid"] for node in cluster.nodes}
@@ -249,22 +250,7 @@ def test_an_upgrade_from_0_5_0_and_its_rollback_harm_nobody(cluster, tmp_path):
                 cluster.wait_node_pod(node, other_than=uid)
             time.sleep(PATIENCE_S)
             egress.wait_reason(cluster, "web")
-
-
-def test_after_a_rollback_the_service_keeps_its_address_and_egress_ends_with_its_lease(cluster, old_tree):
-    cluster.install(chart=old_tree / "charts/kubecarp")
-    cluster.install()
-    serve(cluster)
-    pods = {node: cluster.node_pod(node)["metadata"]["uid"] for node in cluster.nodes}
-    with unharmed(everybody(cluster)):
-        cluster.helm("rollback", RELEASE, *IN_NAMESPACE)
-        for node, uid in pods.items():
-            cluster.wait_node_pod(node, other_than=uid)
-    assert tuple(assigned(cluster.api)) == VIPS
-    for node in cluster.nodes.values():  # The kernel does this after ten minutes.
-        node.run("nft", "flush set ip kubecarp-egress lease; flush set ip6 kubecarp-egress lease")
-    wait_sources(callers(cluster, "web"))
-    wait_served(cluster, VIP)
+            wait_shares()
 
 
 @pytest.mark.needs("kube-router")

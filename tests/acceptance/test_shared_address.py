@@ -1,4 +1,4 @@
-"""In a real cluster, two namespaces share an address through reinstallations and a rollback to 0.8.0."""
+"""In a real cluster, two namespaces share an address through reinstallations and a rollback."""
 
 import contextlib
 import socket
@@ -9,7 +9,7 @@ from lab.clusters.image import released_image
 from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, RealCluster
 from lab.hosts.namespace import wait_until
 from lab.kube.services import SERVICE, addresses_of, assigned, assignment, carp_pool
-from lab.released import unpack
+from lab.released import LAST_RELEASE, unpack
 from lab.traffic.prober import Prober
 from lab.traffic.web_server import PORT, web_server, web_service
 
@@ -17,7 +17,6 @@ pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah"),
     pytest.mark.timeout(1200),
 ]
-VERSION_0_8_0 = "7470a5b5"
 ADDRESS = "10.77.0.125"
 REQUEST = {"metallb.io/loadBalancerIPs": ADDRESS}
 SHARED = REQUEST | {"metallb.io/allow-shared-ip": "front-door"}
@@ -50,7 +49,7 @@ def wait_served(cluster, namespaces):
 
 
 def test_two_namespaces_share_an_address_through_reinstallations_and_a_rollback(tmp_path):
-    tree = unpack(VERSION_0_8_0, tmp_path)
+    tree = unpack(LAST_RELEASE, tmp_path)
     with contextlib.closing(RealCluster(2, images=[released_image(tree)], packages=False)) as cluster:
         helm(cluster, "install", tree / "charts/kubecarp", "--create-namespace")
         helm(cluster, "upgrade", cluster.release.chart)

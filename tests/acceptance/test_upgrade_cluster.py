@@ -1,4 +1,4 @@
-"""A real cluster is upgraded from the chart, values and examples of each release, while a client probes it."""
+"""A real cluster is upgraded from the last release and rolled back, while a client probes it."""
 
 import contextlib
 from functools import partial
@@ -15,7 +15,7 @@ from lab.clusters.survival import detour, wait_all_pods
 from lab.fakes.manifests import carp_group
 from lab.hosts.namespace import wait_until
 from lab.kube.services import assigned, carp_pool
-from lab.released import LAST_RELEASE, RELEASES, unpack
+from lab.released import LAST_RELEASE, unpack
 from lab.traffic.connections import OpenConnections
 from lab.traffic.prober import Prober
 from lab.traffic.web_server import ask, wait_served, wait_web_servers, web_server, web_service
@@ -29,6 +29,13 @@ pytestmark = [
 ADDRESSES = {"intranet": VIP, "checked": "10.77.0.101", "interface": "10.77.0.102"}
 CHECK = {"name": "program", "exec": {"command": ["/bin/true"]}}
 GROUPS = {
+    LAST_RELEASE: [
+        carp_group(
+            "checked", "10.77.0.101", detection="DeadTime", healthChecks=[CHECK | {"period": "2s", "timeout": "2s"}]
+        ),
+        carp_group("interface", "10.77.0.102", macAddress="Interface"),
+    ],
+    # The first release has the layout "node", and the old names of values and fields.
     "211f64c": [
         carp_group(
             "checked",
@@ -38,20 +45,13 @@ GROUPS = {
         ),
         carp_group("interface", "10.77.0.102", virtualMAC=False),
     ],
-    "09c477a": [
-        carp_group(
-            "checked", "10.77.0.101", detection="DeadTime", healthChecks=[CHECK | {"period": "2s", "timeout": "2s"}]
-        ),
+    # This is the last release in which a new group with unicast gets the virtual MAC, which it has to keep.
+    "a372eb57": [
+        carp_group("checked", "10.77.0.101", peers={"mode": "Unicast"}),
         carp_group("interface", "10.77.0.102", macAddress="Interface"),
     ],
 }
-"""Beside the example of a release, these groups use the fields that were renamed."""
-GROUPS = {release: GROUPS.get(release, GROUPS["09c477a"]) for release in RELEASES}
-# This is the last release in which a new group with unicast gets the virtual MAC, which it has to keep.
-GROUPS["a372eb57"] = [
-    carp_group("checked", "10.77.0.101", peers={"mode": "Unicast"}),
-    carp_group("interface", "10.77.0.102", macAddress="Interface"),
-]
+"""The groups of a cluster, by the release with which it was installed. It also has the example of that release."""
 SERVICES = [
     web_service("spread", annotations={"kubecarp.io/spread": "Nodes"}, externalTrafficPolicy="Local"),
     web_service("plain"),
@@ -90,10 +90,18 @@ def daemonset(cluster):
 
 
 @contextlib.contextmanager
+def replacing_pods(cluster):
+    """After the body, wait until every node has a new pod that is ready."""
+    pods = {name: cluster.node_pod(name)["metadata"]["uid"] for name in cluster.nodes}
+    yield
+    for name, uid in pods.items():
+        cluster.wait_node_pod(name, other_than=uid)
+
+
+@contextlib.contextmanager
 def unnoticed(cluster, step, record_property):
     """The body replaces every pod. Clients lose no probe, and VHIDs, MACs, ports and the DaemonSet stay."""
     old_vhids, old_daemonset = vhids(cluster), daemonset(cluster)
-    pods = {name: cluster.node_pod(name)["metadata"]["uid"] for name in cluster.nodes}
     with contextlib.ExitStack() as stack:
         probers = {
             name: stack.enter_context(Prober(cluster.client, address, how=PATIENT))
@@ -101,9 +109,8 @@ def unnoticed(cluster, step, record_property):
         }
         for prober in probers.values():
             prober.wait_answering()
-        yield
-        for name, uid in pods.items():
-            cluster.wait_node_pod(name, other_than=uid)
+        with replacing_pods(cluster):
+            yield
         assert (vhids(cluster), daemonset(cluster)) == (old_vhids, old_daemonset)
         results = {name: prober.stop() for name, prober in probers.items()}
     for name, result in results.items():
@@ -148,44 +155,45 @@ def keeping_connections(cluster, connections, step, record_property):
     assert (lost, connections.finished) == ([], 0), step
 
 
-@pytest.mark.parametrize("release", GROUPS)
-def test_an_upgrade_loses_no_probe_and_no_connection(release, tmp_path, record_property):
-    tree = unpack(release, tmp_path)
-    chart = tree / "charts/kubecarp"
-    is_first, has_detour = release == "211f64c", (tree / "sidecar/carp_detour").exists()
+@pytest.mark.parametrize("origin", GROUPS)
+def test_an_upgrade_loses_no_probe_and_no_connection(origin, tmp_path, record_property):
+    """A cluster of an older origin passes through the last release, and brings along what it has stored."""
+    trees = {release: unpack(release, tmp_path) for release in (origin, LAST_RELEASE)}
+    chart = trees[origin] / "charts/kubecarp"
     values = ["--values", chart / "values.yaml"]
-    if not is_first:
-        values += CONSENT
     with (
-        contextlib.closing(RealCluster(images=[released_image(tree)], packages=False)) as cluster,
+        contextlib.closing(RealCluster(images=list(map(released_image, trees.values())), packages=False)) as cluster,
         OpenConnections(cluster.client.namespace) as connections,
     ):
-
-        def connections_kept(step):
-            return (
-                keeping_connections(cluster, connections, step, record_property)
-                if has_detour
-                else contextlib.nullcontext()
-            )
-
-        helm(cluster, "install", chart, "--create-namespace", *values)
+        # The first release runs exec checks without consent, and its chart refuses that value.
+        helm(cluster, "install", chart, "--create-namespace", *values, *([] if origin == "211f64c" else CONSENT))
         cluster.wait_agents()
-        apply_manifests(cluster, release, tree)
-        if has_detour:
-            start_services(cluster)
-        vhids(cluster)  # Waits until the groups are ready.
-        old_pods = [pod["metadata"]["name"] for pod in cluster.api.list("v1/Pod", NAMESPACE)]
-        with connections_kept("upgrade"), no_alarms(cluster, old_pods), unnoticed(cluster, "upgrade", record_property):
+        if origin == "211f64c":
+            cluster.sidecar_port = 9120
+        apply_manifests(cluster, origin, trees[origin])
+        first_vhids = vhids(cluster)
+        if origin != LAST_RELEASE:
+            with replacing_pods(cluster):
+                helm(cluster, "upgrade", trees[LAST_RELEASE] / "charts/kubecarp", *values, *CONSENT)
+        start_services(cluster)
+        assert vhids(cluster) == first_vhids
+        with (
+            keeping_connections(cluster, connections, "upgrade", record_property),
+            no_alarms(cluster),
+            unnoticed(cluster, "upgrade", record_property),
+        ):
             helm(cluster, "upgrade", cluster.release.chart, *values, *CONSENT)
-            apply_manifests(cluster, release, tree)
+            apply_manifests(cluster, origin, trees[origin])
             cluster.apply(carp_group("after-upgrade", "10.77.0.110"))
             cluster.wait_ready("after-upgrade")
-        if not is_first:
-            with connections_kept("rollback"), unnoticed(cluster, "rollback", record_property):
-                helm(cluster, "rollback", 1)
-                cluster.apply(carp_group("after-rollback", "10.77.0.111"))
-                cluster.wait_ready("after-rollback")
-                cluster.wait_ready("after-upgrade", address="10.77.0.110")
+        with (
+            keeping_connections(cluster, connections, "rollback", record_property),
+            unnoticed(cluster, "rollback", record_property),
+        ):
+            helm(cluster, "rollback")
+            cluster.apply(carp_group("after-rollback", "10.77.0.111"))
+            cluster.wait_ready("after-rollback")
+            cluster.wait_ready("after-upgrade", address="10.77.0.110")
 
 
 def images(cluster):

@@ -24,25 +24,18 @@ ABOUT_THE_MACHINE = "KubecarpLoopLag"
 """This alert says that a node lacks processor time, which is true if several nodes share a busy machine."""
 
 
-def warnings(cluster, old_pods=()):
-    """kubecarp's Warning Events by UID, except for a MasterLost that one of ``old_pods`` wrote.
-
-    Up to 0.4.0, the operator reports a handover as MasterLost if the new master's report is a second late.
-    """
+def warnings(cluster):
+    """kubecarp's Warning Events by UID."""
     return {
         event["metadata"]["uid"]: f"{event['reason']} of {event['involvedObject']['name']}: {event['message']}"
         for event in cluster.api.list("v1/Event", fieldSelector="type=Warning")
         if event.get("reportingComponent", "").startswith("kubecarp.io/")
-        and not (event["reason"] == "MasterLost" and event["reportingInstance"].startswith(tuple(old_pods)))
     }
 
 
 @contextlib.contextmanager
-def no_alarms(cluster, old_pods=()):
-    """Fails if kubecarp raises an alarm during the body. Prometheus' promtool evaluates the alerts of the chart.
-
-    ``old_pods`` names the pods that run 0.4.0 or an earlier release.
-    """
+def no_alarms(cluster):
+    """Fails if kubecarp raises an alarm during the body. Prometheus' promtool evaluates the alerts of the chart."""
     wait_until(lambda: not _outages(cluster.api), READY_S, "all groups are served", 0.3)
     earlier = warnings(cluster)
     ended = threading.Event()
@@ -53,7 +46,7 @@ def no_alarms(cluster, old_pods=()):
         finally:
             ended.set()
     outages, scrapes = observed.result()
-    new = [text for uid, text in warnings(cluster, old_pods).items() if uid not in earlier]
+    new = [text for uid, text in warnings(cluster).items() if uid not in earlier]
     assert not new, f"Warning Events: {new}"
     assert not outages, f"Unserved: {outages}"
     assert_no_alert(scrapes)

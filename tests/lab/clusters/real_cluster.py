@@ -51,6 +51,9 @@ class RealCluster:
     has.
     """
 
+    sidecar_port = SIDECAR_PORT
+    """A test sets this if its installation has another port."""
+
     def __init__(
         self,
         count: int = 3,
@@ -239,10 +242,10 @@ class RealCluster:
 
     def serves(self, node: str) -> bool:
         """Whether the sidecar of a node calls itself ready."""
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", SIDECAR_PORT, timeout=2)) as connection:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.sidecar_port, timeout=2)) as connection:
             connection.sock = self.nodes[node].host.namespace.socket(socket.AF_INET, socket.SOCK_STREAM)
             try:
-                connection.sock.connect(("127.0.0.1", SIDECAR_PORT))
+                connection.sock.connect(("127.0.0.1", self.sidecar_port))
                 connection.request("GET", "/readyz")
                 return connection.getresponse().status == http.client.OK
             except (OSError, http.client.HTTPException):
