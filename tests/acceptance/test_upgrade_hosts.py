@@ -1,8 +1,12 @@
-"""Hosts that run a released commit with its own examples are upgraded one by one, and rolled back."""
+"""Hosts that run the last release with its own examples are upgraded one by one, and rolled back.
+
+Older releases never run beside the checkout. They stop first, and the checkout starts with the files that they leave.
+"""
 
 import contextlib
 import os
 import signal
+import subprocess
 import sys
 import tomllib
 from ipaddress import ip_interface
@@ -12,22 +16,19 @@ import pytest
 
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
-from lab.hosts.sidecar import VIP4, Sidecar, wait_single_master
-from lab.released import RELEASES, unpack
+from lab.hosts.sidecar import PROGRAM, PROGRAM_TIMEOUT_S, VIP4, Sidecar, wait_single_master
+from lab.released import LAST_RELEASE, RELEASES, unpack
 from lab.traffic.prober import Prober
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timeout(600)]
 
 TODAY = Path(__file__).resolve().parents[2]
-ROLLBACK = {release: release for release in RELEASES} | {"211f64c": "0f87029"}
-"""By the release that the hosts ran first: the one that they go back to."""
 FILES = {
     "docker": ["sidecar.toml"] * 3,
     "routers": ["router-002.toml", "router-003.toml", "router-003.toml"],
     "gateway": ["gateway-1.toml", "gateway-2.toml", "gateway-2.toml"],
 }
-"""The configurations of three hosts, by example. The gateways need no hook, because no connection passes them."""
-CASES = [*((release, example) for release in RELEASES for example in ("docker", "routers")), ("09c477a", "gateway")]
+"""The configurations of three hosts, by example."""
 MOUNTS = """
 for folder in /etc /var/lib /run; do
     mount -t tmpfs none $folder; mkdir $folder/kubecarp; mount --bind "$1" $folder/kubecarp
@@ -41,6 +42,25 @@ name = "web"
 vhid = 1
 addresses = ["{VIP4}"]
 authentication = {{ mode = "Strict", key_file = "key" }}
+"""
+KEEPALIVED = f"""\
+vrrp_script works {{
+  script "/bin/true"
+}}
+vrrp_instance web {{
+  state BACKUP
+  interface eth0
+  virtual_router_id 7
+  priority 150
+  use_vmac
+  virtual_ipaddress {{
+    {VIP4}/24
+  }}
+  track_script {{
+    works
+  }}
+  notify_master "/bin/touch /run/kubecarp/notified"
+}}
 """
 
 
@@ -99,29 +119,37 @@ def connect(lab, groups):
     return addresses
 
 
+def install(lab, tree, example):
+    """Give three hosts an example of a release, and what it needs. Returns them and the addresses by interface."""
+    texts = [(tree / "examples" / example / name).read_text() for name in FILES[example]]
+    addresses = connect(lab, tomllib.loads(texts[0])["group"])
+    members = [Installation(lab, host, text) for host, text in zip(lab.members(), texts, strict=True)]
+    if example == "gateway":  # Its health checks ping these addresses.
+        lab.client.namespace.ip("addr add 10.0.0.50/24 dev eth0", "addr add 192.0.2.80/32 dev eth1")
+    for member in members:
+        host = member.host.namespace
+        if example == "docker":  # Its health check asks a web server.
+            host.start([sys.executable, "-m", "http.server", "-d", str(tree), "80"], member.directory / "web")
+        if example == "gateway":
+            host.ip("route add 192.0.2.80 dev eth1")
+            host.sysctl("net.ipv4.ip_forward", 1)
+            hook = member.directory / "connections.sh"  # It has nothing to do, because no connection is forwarded.
+            hook.write_text("#!/bin/sh\n")
+            hook.chmod(0o755)
+    return members, addresses
+
+
 @pytest.mark.timing
-@pytest.mark.parametrize("release, example", CASES)
-def test_an_upgrade_and_a_rollback_lose_no_probe(release, example, tmp_path, record_property):
-    trees = {commit: unpack(commit, tmp_path) for commit in {release, ROLLBACK[release]}}
-    texts = [(trees[release] / "examples" / example / name).read_text() for name in FILES[example]]
+@pytest.mark.parametrize("example", FILES)
+def test_an_upgrade_and_a_rollback_lose_no_probe(example, tmp_path, record_property):
+    released = unpack(LAST_RELEASE, tmp_path)
     with Lab() as lab:
-        addresses = connect(lab, tomllib.loads(texts[0])["group"])
-        members = [Installation(lab, host, text) for host, text in zip(lab.members(), texts, strict=True)]
-        if example == "gateway":  # Its health check asks this address.
-            lab.client.namespace.ip("addr add 203.0.113.1/24 dev eth1")
+        members, addresses = install(lab, released, example)
         for member in members:
-            if example == "docker":  # Its health check asks a web server.
-                member.host.namespace.start(
-                    [sys.executable, "-m", "http.server", "-d", str(tmp_path), "80"], member.directory / "web"
-                )
-            member.run(trees[release])
-        # If the first host stops before it has found the others, the whole group keeps the MACs of the interfaces.
-        wait_settled(members)
-        members[0].stop()  # With 09c477a, the first host had no other member to test the virtual MAC with.
-        members[0].run(trees[release])
+            member.run(released)
         wait_settled(members)
         before = [member.facts() for member in members]
-        for step, tree in (("upgrade", TODAY), ("rollback", trees[ROLLBACK[release]])):
+        for step, tree in (("upgrade", TODAY), ("rollback", released)):
             with contextlib.ExitStack() as stack:
                 probers = [
                     stack.enter_context(Prober(lab.client, address, interface=name))
@@ -136,11 +164,78 @@ def test_an_upgrade_and_a_rollback_lose_no_probe(release, example, tmp_path, rec
                 results = [prober.stop() for prober in probers]
             record_property(f"{step}_sent", sum(result.sent for result in results))
             assert [member.facts() for member in members] == before
-            for result, (_, mac, _) in zip(results, before[0], strict=True):
-                assert (result.lost, result.macs) == (0, {mac}), (step, result.outages)
+            for result, interface, (_, virtual_mac, _) in zip(results, addresses, before[0], strict=True):
+                assert result.lost == 0, (step, result.outages)
+                if virtual_mac:
+                    assert result.macs == {virtual_mac}, step
+                else:
+                    assert result.macs <= {member.host.port(interface).mac for member in members}, step
         for member in members:
             assert "Traceback" not in member.log()
             assert "new identity" not in member.log()
+
+
+def replace_all(members, tree):
+    """Stop all members, and then start them with another version."""
+    for member in members:
+        assert member.stop() == 0
+    for member in members:
+        member.run(tree)
+    wait_settled(members)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_configuration_and_the_state_file_of_a_release_keep_their_effect(release, tmp_path):
+    tree = unpack(release, tmp_path)
+    with Lab() as lab:
+        members, addresses = install(lab, tree, "routers")
+        wait_settled([member.run(tree) for member in members])
+        members[0].stop()  # With 09c477a, the first host had no other member to test the virtual MAC with.
+        members[0].run(tree)
+        wait_settled(members)
+
+        def observe():
+            masters = [(one["name"], one["master"]["id"]) for one in members[0].status()["groups"]]
+            return [member.facts() for member in members], masters[0]  # Two hosts are equally good for the second.
+
+        before = observe()
+        replace_all(members, TODAY)
+        assert observe() == before
+        for address in addresses.values():
+            lab.client.namespace.run("ping", "-c1", "-w10", address)
+        for member in members:
+            assert "Traceback" not in member.log()
+            assert "new identity" not in member.log()
+
+
+@pytest.mark.parametrize("release", RELEASES[1:])  # The first release has no import.
+def test_a_file_that_a_release_has_imported_keeps_its_effect(lab, release, tmp_path):
+    tree = unpack(release, tmp_path)
+    (tmp_path / "keepalived.conf").write_text(KEEPALIVED)
+    imported = subprocess.run(
+        [*PROGRAM, "import", tmp_path / "keepalived.conf"],
+        env=os.environ | {"PYTHONPATH": str(tree / "sidecar")},
+        capture_output=True,
+        text=True,
+        timeout=PROGRAM_TIMEOUT_S,
+        check=False,
+    )
+    assert "[[group]]" in imported.stdout, imported.stderr
+    member = Installation(lab, lab["a"], imported.stdout)
+    notified = member.directory / "notified"
+
+    def observe():
+        wait_until(notified.exists, 30, "notify_master has run")
+        group = member.group()
+        return member.facts(), group["master"]["id"], [check["name"] for check in group["health_checks"]]
+
+    wait_settled([member.run(tree)])
+    before = observe()
+    assert member.stop() == 0
+    notified.unlink()
+    wait_settled([member.run(TODAY)])
+    assert observe() == before
+    lab.client.namespace.run("ping", "-c1", "-w10", VIP4)
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -171,9 +266,8 @@ def test_the_leftovers_of_a_killed_master_are_adopted_and_finally_removed(lab, r
     assert kernel() == untouched
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_the_command_line_works_with_the_running_sidecar_of_a_release(lab, release, tmp_path):
-    tree = unpack(release, tmp_path)
+def test_the_command_line_works_with_the_running_sidecar_of_the_last_release(lab, tmp_path):
+    tree = unpack(LAST_RELEASE, tmp_path)
     members = [Installation(lab, lab[name], WEB).run(tree) for name in "ab"]
     wait_settled(members)
     master = wait_single_master(members)
@@ -203,7 +297,8 @@ def unicast_members(lab):
 
 
 def test_a_unicast_group_of_0_9_0_keeps_its_mac_and_its_master(lab, tmp_path):
-    tree = unpack("a372eb57", tmp_path)
+    """0.9.0 gave a unicast group the virtual MAC. A new group would use the MAC of the interface."""
+    tree, released = unpack("a372eb57", tmp_path), unpack(LAST_RELEASE, tmp_path)
     a, b, c = members = unicast_members(lab)
     for member in members:
         member.run(tree)
@@ -211,6 +306,9 @@ def test_a_unicast_group_of_0_9_0_keeps_its_mac_and_its_master(lab, tmp_path):
     wait_settled(members)
     before = a.facts()
     virtual_mac = before[0][1]
+    replace_all(members, TODAY)
+    assert [member.facts() for member in members] == [before] * 3
+    replace_all(members, released)
     master = wait_single_master(members)
     backups = [member for member in members if member is not master]
 
@@ -238,4 +336,4 @@ def test_a_unicast_group_of_0_9_0_keeps_its_mac_and_its_master(lab, tmp_path):
     assert c.facts() == before
     wait_settled([a.run(TODAY), b.run(TODAY), c])
     for member in members:
-        restart(member, tree)
+        restart(member, released)
