@@ -51,7 +51,7 @@ class LocalServices(Nodes):
         self.prepare()
 
     def play_agents(self):
-        """Repeat what agents report to the other programs. Releases before 0.8.0 refuse ``local-pods``."""
+        """Repeat what agents report to the other programs."""
         self._service.show_all()
         request = LocalPodsRequest(command="local-pods", addresses=self.addresses)
         for agent in self._agents:

@@ -39,7 +39,7 @@ ORDERS_S = 0.1
 CONNECT_S = 0.05
 """The time between the watches of two nodes. Real agents do not all connect at the same moment."""
 SET_UP_WRITERS = 3
-"""How many reports are sent at a time during the set-up, which would otherwise jam the API server of release 0.9.0."""
+"""How many reports are sent at a time during the set-up, which would otherwise jam the API server."""
 
 
 class Absent(SimpleNamespace):

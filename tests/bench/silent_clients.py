@@ -34,7 +34,6 @@ from lab.hosts.peers import Keepalived
 from lab.hosts.sidecar import VIP4, Sidecar
 from lab.kube.control_plane import ControlPlane
 from lab.machines import debian_programs
-from lab.released import unpack
 from lab.traffic.silent_clients import serve, wait_copied, wait_rules
 from tools import programs
 
@@ -326,14 +325,13 @@ def main():
     with contextlib.ExitStack() as stack:
         scenes = [(CASES, stack.enter_context(RealPrograms()).connect)] if "programs" in options.only else []
         scenes += [(CASES[:2], connect_crowd)] if "crowd" in options.only else []
-        earlier_release = unpack("e3a27670", Path(stack.enter_context(tempfile.TemporaryDirectory())))
         # Hosts live as long as the thread that made them.
         threads = stack.enter_context(ThreadPoolExecutor(7 * options.runs))
         futures = [
             one for scene in scenes for _ in range(options.runs) for one in start_run(threads, *scene, options.limit)
         ]
         parts = {
-            "memory": partial(silent_costs.memory, earlier_release, options.connections),
+            "memory": partial(silent_costs.memory, options.connections),
             "processor": silent_costs.processor_time,
             "handshakes": silent_costs.handshakes,
         }

@@ -73,20 +73,21 @@ def _latest_advert_ms(listener):
     return 1000 * (max(gaps) - INTERVAL_S)
 
 
-def memory(earlier_release, count):
-    """The memory of both members beside two of 0.3.0, and then with ``count`` connections."""
+def memory(count):
+    """The memory of both members beside two that keep no list, and then with ``count`` connections."""
     with Lab.simple(4) as lab, contextlib.ExitStack() as stack:
-        under = ["env", f"PYTHONPATH={earlier_release}/sidecar"]
-        earlier = [
-            Sidecar(lab, lab[name], [group(vhid=2, addresses=["10.77.0.101"])]).start(under=under) for name in "cd"
+        without_list = [
+            Sidecar(lab, lab[name], [group(vhid=2, addresses=["10.77.0.101"], reset_after="Never")]).start()
+            for name in "cd"
         ]
         members = start_cluster(lab, 2)
         wait_rules(members[0])
         wait_copied(members[1], 0)
         time.sleep(2)
         idle = _megabytes(*members)
-        figures = {"memory without connections, more than 0.3.0 (MB)": _largest_growth(_megabytes(*earlier), idle)}
-        for member in earlier:
+        growth = _largest_growth(_megabytes(*without_list), idle)
+        figures = {"memory without connections, more than with reset_after Never (MB)": growth}
+        for member in without_list:
             member.stop()
         adverts = stack.enter_context(_listen_to_adverts(lab["c"]))
         for port in range(8000, 8000 + count // CROWD):

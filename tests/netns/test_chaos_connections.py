@@ -6,7 +6,7 @@ from chaos.connections.compare import play_all
 from chaos.connections.plan import Plan, Step
 from chaos.connections.play import play_round
 from lab.hosts.sidecar import SOURCES
-from lab.released import unpack
+from lab.released import LAST_RELEASE, unpack
 
 pytestmark = pytest.mark.needs("netns", "nft", "ipv6")
 VERSION_0_4_0 = "5f5ab707"
@@ -128,9 +128,9 @@ def test_a_round_finds_the_harm_of_an_early_move_in_0_6_0(tmp_path, name):
 
 @pytest.mark.acceptance
 @pytest.mark.parametrize("older_member", [0, 1], ids=["master", "backup"])
-def test_a_group_with_a_hook_keeps_one_master_while_a_member_has_the_defaults_of_0_6_0(tmp_path, older_member):
+def test_a_group_with_a_hook_keeps_one_master_while_a_member_runs_the_last_release(tmp_path, older_member):
     plan = Plan(0, "hook", (Step("pause", lasts_s=1.0), Step("handover")), older_member=older_member)
-    result = play_round(plan, tmp_path, older=unpack(VERSION_0_6_0, tmp_path) / "sidecar")
+    result = play_round(plan, tmp_path, older=unpack(LAST_RELEASE, tmp_path) / "sidecar")
     assert result["violations"] + result["errors"] == []
 
 

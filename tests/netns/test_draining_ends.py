@@ -25,15 +25,12 @@ from lab.hosts.draining import (
 )
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import STEADY, group, hand_over, wait_master
-from lab.released import unpack
 from lab.sampling import in_ci
 from lab.traffic.silent_clients import LIMIT_S, STRICT_FIREWALL, Clients, ask, wait_copied, wait_outcome
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
 RESET_AFTER_MS = 3000
-WITHOUT_DRAINING = "a372eb57"
-"""The commit of 0.9.0."""
 NOTRACK = """table inet raw {
     chain in { type filter hook prerouting priority raw; notrack; }
     chain out { type filter hook output priority raw; notrack; }
@@ -275,11 +272,11 @@ def test_a_group_that_cannot_drain_says_so_and_resets_its_clients(lab, clients, 
 
 
 @pytest.mark.acceptance
-def test_a_successor_with_an_older_release_resets_the_clients(lab, clients, goal):
+def test_a_successor_without_drain_for_resets_the_clients(lab, clients, goal):
     a, b = start(lab)
     b.stop()
     b.configure([group(addresses=ADDRESSES, advskew=50, **STEADY)])
-    b.start(under=["env", f"PYTHONPATH={unpack(WITHOUT_DRAINING, lab.directory) / 'sidecar'}"])
+    b.start()
     wait_master(a, b)
     opened = open_all(clients, b)
     began = time.monotonic()

@@ -75,7 +75,7 @@ def check_all_endings(nodes):
 
     reused = {ending: connect(nodes, block) for block, ending in enumerate(endings)}
     scale(nodes, "abc")
-    time.sleep(0.5)  # A node of 0.8.0 deletes its entries now.
+    time.sleep(0.5)  # A node that deletes the entries of reused ports does so in this time.
     failed = {ending: failures(connections) for ending, connections in reused.items()}
     failed["client has half-closed"] = failures(senders, downloads)
     failed["pod has half-closed"] = failures(uploads, receivers)
