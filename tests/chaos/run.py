@@ -172,10 +172,7 @@ def _play_connections(asked: argparse.Namespace, for_s: float, rounds: list[dict
     with tempfile.TemporaryDirectory(prefix="kubecarp-chaos-") as folder:
         commits = (asked.release, asked.compare, asked.mixed)
         release, compared, mixed = (commit and unpack(commit, Path(folder)) / "sidecar" for commit in commits)
-        knows_egress = all((one / "carp_detour/egress").exists() for one in (release, compared, mixed) if one)
-        setups = [one for one in asked.setups.split(",") if knows_egress or not connections.SETUPS[one].has_egress]
-        if not setups:
-            raise LabError("that release has no egress; choose other --setups")
+        setups = asked.setups.split(",")
         numbers = itertools.count() if asked.only is None else iter([asked.only])
         running: set[futures.Future[dict[str, Any]]] = set()
         with futures.ProcessPoolExecutor(asked.jobs, multiprocessing.get_context("spawn")) as pool:
@@ -255,7 +252,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--parts", default=",".join(PARTS), help="default: %(default)s")
     parser.add_argument("--setups", default=",".join(connections.SETUPS), help="of connections; default: %(default)s")
     parser.add_argument(
-        "--release", metavar="COMMIT", help="check connections with the programs of this commit (0.4.0 or later)"
+        "--release", metavar="COMMIT", help="check connections with the programs of this commit (0.11.0 or later)"
     )
     parser.add_argument(
         "--compare",

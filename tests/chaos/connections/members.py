@@ -14,7 +14,6 @@ from carp_common.egress import Block, Egress
 from chaos.connections.network import ADVERT_INTERFACE, GROUPS, MEMBERS, PORT, TESTED, TWIN, VERSIONS
 from chaos.connections.plan import SETUPS
 from chaos.connections.rules import Move
-from chaos.draining import draining_settings
 from lab.hosts.detour import Detour
 from lab.hosts.namespace import LabError, wait_until
 from lab.hosts.sidecar import AS_IN_A_POD, Sidecar, group, wait_single_master
@@ -73,7 +72,7 @@ class Members:
             for settings in (tested, twin):
                 settings["health_checks"] = [check | {"period": "1s"}]
         if self._setup.drains and not self._plan.is_draining_off:
-            tested |= draining_settings(self._sources[name])
+            tested["drain_for"] = "1h"
         return [tested, twin | {"reset_after": "Never"}]
 
     def sickness(self, name):

@@ -32,7 +32,7 @@ VIRTUAL_TRAITS = {"router", "ipv6"}
 OLD_MEMBERS = {"old-master": "a", "old-backup": "b"}
 """With one of these traits, that member runs the last release. They need real kernels."""
 DRAINING = "drain_for"
-"""With this trait, the group drains. It needs real kernels, and a release that lacks the setting plays without it."""
+"""With this trait, the group drains. It needs real kernels."""
 _DRAINING_SETUPS = ({"three"}, {"interface-mac", "preemption", "check"})
 _MIXED_SETUPS = ({"check"}, {"preemption", "hook", "sync"})
 _BESIDE_A_SETTING = ({"check", "network-check", "router"}, {"interface-mac", "preemption", "check", "hook"})

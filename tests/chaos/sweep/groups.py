@@ -7,7 +7,6 @@ import subprocess
 import tomllib
 
 from chaos.connections.rules import RESTART
-from chaos.draining import draining_settings
 from chaos.sweep.cells import DELAY_S, DRAINING
 from chaos.sweep.settings import OWN_SETUPS, OWN_SETUPS_OF_CHECKS
 from lab.hosts.namespace import LabError
@@ -49,7 +48,7 @@ def groups_of(cell, member, sources, hook, checks):
         groups = _written(cell.traits, hook, checks)
     own = {"priority": _PRIORITIES[member]}
     if DRAINING in cell.traits:
-        own |= draining_settings(sources)
+        own["drain_for"] = "1h"
     if cell.has_advert_network:
         own["advert_interface"] = "eth1"
     return [group | own for group in groups]
