@@ -6,4 +6,3 @@ metadata:
   name: intranet
 spec:
   addresses: [10.77.0.100]
-  nodePorts: Closed  # The NodePorts of Services do not answer at this address.

@@ -5,7 +5,6 @@ kind: CarpGroup
 metadata: {name: ingress}
 spec:
   addresses: [192.0.2.80]
-  nodePorts: Closed
   # The nodes on which the DaemonSet runs.
   nodeSelector:
     matchLabels: {node-restriction.kubernetes.io/edge: "true"}

@@ -7,7 +7,6 @@ metadata:
     kubecarp.io/api-address-checked: "true"    # you have checked the kubelets
 spec:
   addresses: [10.0.0.10]
-  nodePorts: Closed
   nodeSelector:
     matchExpressions: [{key: node-role.kubernetes.io/control-plane, operator: Exists}]
   healthChecks:

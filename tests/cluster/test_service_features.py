@@ -7,10 +7,11 @@ from typing import Any
 import pytest
 
 from lab.clusters.real_cluster import RealCluster
+from lab.fakes.manifests import carp_group
 from lab.hosts.namespace import wait_until
 from lab.kube.kube_client import Json
 from lab.kube.services import SERVICE, addresses_of, assigned
-from lab.traffic.web_server import PORT, TRY_S, ask, web_service
+from lab.traffic.web_server import PORT, TRY_S, ask, connect, web_service
 
 pytestmark = [
     pytest.mark.acceptance,
@@ -78,6 +79,27 @@ def test_only_clients_of_the_source_ranges_are_served(web: RealCluster) -> None:
     ):
         change(web, loadBalancerSourceRanges=ranges)
         wait_answers(web, address, answers)
+
+
+def test_a_client_outside_the_source_ranges_reaches_no_port_of_any_virtual_ip(web):
+    def connects(address, port):
+        with contextlib.suppress(OSError), connect(web, address, port):
+            return True
+        return False
+
+    def node_port(name):
+        return web.api.get(SERVICE, name, "default")["spec"]["ports"][0]["nodePort"]
+
+    front = "10.77.0.200"
+    web.apply(carp_group("front", front), web_service("ingress", type="NodePort"))
+    address = served(web)
+    wait_until(lambda: connects(front, node_port("web")), CHANGED_S, "the NodePort answers at the group", 0.1)
+    change(web, loadBalancerSourceRanges=["10.77.0.250/32"])
+    ways = [(vip, port) for vip in (address, front) for port in (80, node_port("web"))]
+    wait_until(lambda: not any(connects(*way) for way in ways), CHANGED_S, "every way is closed", 0.1)
+    assert connects(front, node_port("ingress"))
+    assert not connects(address, node_port("ingress"))
+    web.api.delete(SERVICE, "ingress", "default")
 
 
 def test_a_client_stays_with_its_pod_where_the_service_says_so(web: RealCluster) -> None:

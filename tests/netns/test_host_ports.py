@@ -276,3 +276,17 @@ def test_closed_node_ports_answer_only_at_the_address_of_the_node_and_where_a_se
     rules = node.host.run("nft", "list", "ruleset", "inet")
     assert re.search(r"tcp dport 30000-32767 counter packets [1-9]", rules), rules
     node.host.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{rules}")
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_a_list_of_single_node_ports_closes_only_those(lab, node, is_listed):
+    node.proxy_with_iptables()
+    ports = [str(NODE_PORT + step) for step in range(-999, 1000, 2)] + [str(NODE_PORT)] * is_listed
+    start_master(lab, group(addresses=[VIP4, VIP6], node_ports="Closed", node_port_ranges=ports, **STEADY))
+    for family, address in ((socket.AF_INET, VIP4), (socket.AF_INET6, VIP6)):
+        assert node.answer(address, SERVICE_PORT) == "service"
+        with node.clients["outside"].socket(family, socket.SOCK_STREAM) as connection:
+            connection.settimeout(0.5 if is_listed else 10)
+            assert bool(connection.connect_ex((address, NODE_PORT))) == is_listed
+    rules = node.host.run("nft", "list", "ruleset", "inet")
+    node.host.run("nft", "--check", "-f", "-", stdin=f"flush ruleset\n{rules}")

@@ -22,7 +22,7 @@ def assert_is_chart(path, values):
     assert all(values[name].keys() <= VALUES[name].keys() for name in values)
 
 
-def test_the_pool_fits_its_schema_and_closes_the_node_ports():
+def test_the_pool_fits_its_schema():
     (kustomization,) = documents(f"{POOL}/kustomization.yaml")
     (resource,) = kustomization["resources"]
     (pool,) = documents(f"{POOL}/{resource}")
@@ -30,7 +30,6 @@ def test_the_pool_fits_its_schema_and_closes_the_node_ports():
     schema = version["schema"]["openAPIV3Schema"]["properties"]["spec"]
     assert (pool["apiVersion"], pool["kind"]) == (f"kubecarp.io/{version['name']}", "CarpPool")
     assert not check(schema, with_defaults(schema, pool["spec"]))
-    assert pool["spec"]["group"]["nodePorts"] == "Closed"
 
 
 def test_kustomize_names_the_manifest_and_the_image_of_this_version():

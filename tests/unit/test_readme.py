@@ -31,8 +31,8 @@ def cluster_of_the_readme():
     cluster.settle()
     # The operator chooses the VHID and the master by chance. These are the ones that the README has shown before.
     first = [{"node": "node-1", "priority": 255}]
-    cluster.apply_group("intranet", "192.0.2.10", nodePorts="Closed", vhid=224, priorities=first)
-    cluster.pool("lan", "192.0.2.200-192.0.2.209", group={"nodePorts": "Closed"})
+    cluster.apply_group("intranet", "192.0.2.10", vhid=224, priorities=first)
+    cluster.pool("lan", "192.0.2.200-192.0.2.209")
     cluster.service("web")
     cluster.rest()
     for agent in cluster.agents.values():

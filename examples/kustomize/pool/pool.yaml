@@ -5,5 +5,3 @@ metadata:
   name: lan
 spec:
   addresses: [192.0.2.200-192.0.2.239]
-  group:
-    nodePorts: Closed  # The NodePorts of Services do not answer at these addresses.

@@ -1,14 +1,17 @@
-"""Decides which ports a group with ``nodePorts: Closed`` closes, and which Services are exposed.
+"""Decides which NodePorts a group closes at its addresses.
 
 In iptables and IPVS mode, kube-proxy accepts NodePorts at every local address, including virtual
 IPs. A NodePort ignores ``loadBalancerSourceRanges``.
 
-A group closes the whole NodePort range instead of single ports. So a new NodePort is closed from
-the start, and the nodes need no update for it. The API does not publish that range. We assume the
-default, and add ranges for any NodePorts that we find outside it.
+With ``nodePorts: Closed``, which is the default of a pool, a group closes the whole NodePort range.
+So a new NodePort is closed from the start, and the nodes need no update for it. The API does not
+publish that range. We assume the default, and add ranges for any NodePorts that we find outside it.
+
+A group without the field may be in front of an ingress controller's NodePort. It closes only the
+*restricted* NodePorts, which are those of Services with source ranges.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address
 from itertools import islice
@@ -18,7 +21,7 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.service import Service
 from carp_protocol.settings.config import GroupConfig, NodePorts
 from carp_protocol.settings.ports import DEFAULT_NODE_PORTS, PortRange, ServicePorts
-from carp_protocol.settings.table import MAX_SERVICE_PORTS
+from carp_protocol.settings.table import MAX_NODE_PORT_RANGES, MAX_SERVICE_PORTS
 
 
 class _OpenPorts(NamedTuple):
@@ -36,6 +39,8 @@ class NodePortUsage:
     open_ports: tuple[_OpenPorts, ...] = ()
     """A group has room for a limited number of ports. The Services that need the least room come
     first, so that a Service with too many ports closes only its own."""
+    restricted: tuple[PortRange, ...] = ()
+    """The NodePorts of Services with source ranges, or ``ranges`` if there are too many to list."""
 
     @classmethod
     def of(cls, services: Collection[Service]) -> Self:
@@ -51,47 +56,50 @@ class NodePortUsage:
             if (ports := _ports_within(service, ranges))
         ]
         inside.sort(key=lambda service: len(service.addresses) * len(service.ports))
-        return cls(ranges, tuple(inside))
-
-    def complete(self, config: GroupConfig) -> GroupConfig:
-        """Add the port lists that the CARP daemon needs to close the NodePorts."""
-        if config.node_ports is NodePorts.OPEN:
-            return config
-        addresses = frozenset(config.addresses)
-        own_ports = (
-            ServicePorts(address, protocol, ports)
-            for service in self.open_ports
-            for address in sorted(service.addresses & addresses, key=str)
-            for protocol, ports in service.ports
+        restricted = sorted(
+            {
+                PortRange(port, port)
+                for service in services
+                if service.has_source_ranges
+                for port in service.node_ports
+            }
         )
-        admitted = sorted(set(islice(own_ports, MAX_SERVICE_PORTS)), key=str)
-        return replace(config, node_port_ranges=self.ranges, service_ports=tuple(admitted))
+        fits = len(restricted) <= MAX_NODE_PORT_RANGES
+        return cls(ranges, tuple(inside), tuple(restricted) if fits else ranges)
 
+    def closed_by(self, group: CarpGroup) -> tuple[PortRange, ...]:
+        """Return the ports that the group closes."""
+        if not group.sets_node_ports:
+            return self.restricted
+        return self.ranges if group.config.node_ports is NodePorts.CLOSED else ()
 
-def has_closed_node_ports(group: CarpGroup) -> bool:
-    """Return whether the user has asked to close the NodePorts at the addresses of this group."""
-    return group.config.node_ports is NodePorts.CLOSED
+    def complete(self, group: CarpGroup) -> GroupConfig:
+        """Return the group's configuration, with the lists of ports that the CARP daemon needs."""
+        closed = self.closed_by(group)
+        if not closed:
+            return group.config
+        exceptions = (
+            exception
+            for exception in self._exceptions(group.addresses)
+            if any(ports.overlaps(exception.ports) for ports in closed)
+        )
+        return replace(
+            group.config,
+            node_ports=NodePorts.CLOSED,
+            node_port_ranges=closed,
+            service_ports=tuple(sorted(set(islice(exceptions, MAX_SERVICE_PORTS)), key=str)),
+        )
 
+    def can_close_all(self, addresses: Iterable[IPv4Address | IPv6Address]) -> bool:
+        """Return whether a group has room to keep all ports of its Services open."""
+        return not any(islice(self._exceptions(addresses), MAX_SERVICE_PORTS, None))
 
-def exposure_warning(service: Service, open_groups: Sequence[tuple[str, str]]) -> str | None:
-    """Return a warning if virtual IPs let clients bypass the source ranges of a Service.
-
-    ``open_groups`` lists the name and the pool, if any, of each group that leaves NodePorts open.
-    """
-    if not (service.has_source_ranges and service.node_ports and open_groups):
-        return None
-    places = sorted(
-        {
-            f"group.nodePorts of CarpPool {pool}" if pool else f"nodePorts of CarpGroup {name}"
-            for name, pool in open_groups
-        }
-    )
-    more = f" (and of {len(places) - 1} more)" if len(places) > 1 else ""
-    return (
-        f"with kube-proxy in the mode iptables or IPVS, its NodePort {min(service.node_ports)} "
-        "answers at virtual IPs, also for clients outside its loadBalancerSourceRanges; "
-        f"set {places[0]}{more} to Closed"
-    )
+    def _exceptions(self, addresses: Iterable[IPv4Address | IPv6Address]) -> Iterator[ServicePorts]:
+        own = frozenset(addresses)
+        for service in self.open_ports:
+            for address in sorted(service.addresses & own, key=str):
+                for protocol, ports in service.ports:
+                    yield ServicePorts(address, protocol, ports)
 
 
 def _ports_within(

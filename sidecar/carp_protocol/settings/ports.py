@@ -21,6 +21,9 @@ class PortRange(NamedTuple):
     def includes(self, port: int) -> bool:
         return self.first <= port <= self.last
 
+    def overlaps(self, other: "PortRange") -> bool:
+        return self.first <= other.last and other.first <= self.last
+
     def __str__(self) -> str:
         return f"{self.first}-{self.last}"
 

@@ -92,9 +92,17 @@ def _node_ports_of_group(table: nft.Table, group: FencedGroup, chain: str) -> It
         # ip daddr ADDRESS tcp dport 32400-32400 accept
         yield table.rule(chain, has_address, _has_port(protocol, ports), ip.ACCEPT)
     for ports in group.closed_ports:
-        for protocol in PROTOCOL_NUMBERS:
+        for protocol in PROTOCOL_NUMBERS if ports.first < ports.last else ():
             # tcp dport 30000-32767 counter drop
             yield table.rule(chain, _has_port(protocol, ports), COUNT_AND_DROP)
+    # Single ports can be many, so they are in a set, which costs a packet one lookup.
+    if single := sorted({ports.first for ports in group.closed_ports if ports.first == ports.last}):
+        yield table.set(chain, nft.PORT)
+        yield from table.elements(chain, [nft.element(port.to_bytes(2)) for port in single])
+        is_listed = ip.load_port(ip.DESTINATION_PORT_AT) + nft.lookup(chain)
+        for number in PROTOCOL_NUMBERS.values():
+            # tcp dport @node-ports-513 counter drop
+            yield table.rule(chain, ip.is_protocol(number), is_listed, COUNT_AND_DROP)
 
 
 def _has_port(protocol: str, ports: PortRange) -> bytes:

@@ -28,15 +28,7 @@ class Difference(NamedTuple):
     prices: list[Price]
 
 
-INTENDED = (
-    Difference(
-        "With drain_for, a new master holds for a second. So the clients of a master that restarts and preempts "
-        "wait and continue, instead of being reset.",
-        ("0.9.0",),
-        # Clients have waited for 0.85 s in some runs and for 1.7 s in others.
-        [Price(("restart", "crash"), Costs(hang_s=1), ("drain_for", "preemption"), varies=True, buys_survival=True)],
-    ),
-)
+INTENDED: tuple[Difference, ...] = ()
 
 
 def prices(cell, release):

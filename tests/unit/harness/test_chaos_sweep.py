@@ -102,6 +102,13 @@ def test_an_allowance_is_an_error_if_all_its_cells_were_played_and_none_needs_it
     assert needless_prices(comparisons, "0.6.0") == [price] * is_needless
 
 
+@pytest.fixture
+def price_of_draining(monkeypatch):
+    price = intended.Price(("restart",), Costs(hang_s=1), ("drain_for", "preemption"), varies=True, buys_survival=True)
+    monkeypatch.setattr(intended, "INTENDED", [intended.Difference("A new master holds.", ("0.9.0",), [price])])
+
+
+@pytest.mark.usefixtures("price_of_draining")
 @pytest.mark.parametrize("lost, result", [(0, "intended"), (1, "worse")])
 def test_the_allowance_for_draining_covers_only_clients_that_survive_their_wait(lost, result):
     cell = next(cell for cell in CELLS if any(price.buys_survival for price in intended.prices(cell, "0.9.0")))
@@ -109,6 +116,7 @@ def test_the_allowance_for_draining_covers_only_clients_that_survive_their_wait(
     assert Comparison(cell, "0.9.0", [ours] * 5, [theirs] * 5).result == result
 
 
+@pytest.mark.usefixtures("price_of_draining")
 def test_a_run_need_not_use_an_allowance_whose_cost_varies():
     comparisons = [Comparison(cell, "0.9.0", [GOOD], [GOOD]) for cell in CELLS if intended.prices(cell, "0.9.0")]
     assert comparisons

@@ -37,7 +37,6 @@ from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.show.protections import ingress_remedy
 from carp_operator.cli.terminal import Screen, message_table
 from carp_operator.cli.text import count, listed
-from carp_operator.groups.node_ports import exposure_warning
 from carp_operator.groups.spec_warnings import spec_warnings
 from carp_operator.kube import paths
 
@@ -268,15 +267,16 @@ def _check_specs(cluster: Cluster, snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iterator[Finding]:
-    """Warn about Services whose source ranges can be bypassed at a virtual IP."""
-    open_groups = [
-        (group.name, group.pool)
-        for group in groups
-        if group.members and not group.closes_node_ports
-    ]
-    for service in cluster.services():
-        if warning := exposure_warning(service, open_groups):
-            yield Finding(Level.LOOK, service.key, warning)
+    """Warn if a static pod lets clients bypass source ranges. It cannot know the Services."""
+    static = [group.addresses[0] for group in groups if group.is_static and group.addresses]
+    for service in cluster.services() if static else ():
+        if service.has_source_ranges and service.node_ports:
+            message = (
+                f"its NodePort {min(service.node_ports)} can answer at {static[0]}, the address of "
+                "a static pod, also outside its loadBalancerSourceRanges; see "
+                "docs/how-to/firewalls.md#close-the-nodeports"
+            )
+            yield Finding(Level.NOTE, service.key, message)
 
 
 def _check_dead_pods(cluster: Cluster) -> Iterator[Finding]:

@@ -1,4 +1,4 @@
-"""``nodePorts: Closed``: the ports that the nodes are told to close, and the warnings without it."""
+"""The NodePorts that the nodes are told to close at the addresses of pools and groups."""
 
 import tracemalloc
 from ipaddress import IPv4Address
@@ -8,10 +8,9 @@ import pytest
 from carp_operator.api.service import read_service
 from carp_operator.groups.node_ports import NodePortUsage
 from carp_protocol.settings.ports import parse_port_range, parse_service_ports
-from carp_protocol.settings.table import MAX_SERVICE_PORTS
+from carp_protocol.settings.table import MAX_NODE_PORT_RANGES, MAX_SERVICE_PORTS
 from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
-from unit.operator.groups.served_cluster import carp, words
 
 FIRST, SECOND = "10.77.0.200", "10.77.0.201"
 PRIVATE = {"loadBalancerSourceRanges": ["192.0.2.0/24"], "ports": [{"port": 80, "nodePort": 30080}]}
@@ -34,10 +33,21 @@ def entry(world, name="lan-1"):
     return {key: fields[key] for key in ("nodePorts", "nodePortRanges", "servicePorts") if key in fields}
 
 
-def test_node_ports_stay_open_by_default():
+def test_a_pool_closes_the_node_ports_unless_it_opens_them():
     world = with_pool()
-    world.service("web", ports=[{"port": 32400, "nodePort": 8080}])
+    world.service("admin", **PRIVATE)
+    assert entry(world) == {"nodePorts": "Closed"}
+    world.pool("lan", f"{FIRST}-{SECOND}", group={"nodePorts": "Open"})
     assert entry(world) == {}
+
+
+def test_the_default_of_a_pool_closes_no_port_of_a_service_with_very_many():
+    world = with_pool()
+    world.service("media", ports=every_other_port(MAX_SERVICE_PORTS + 1))
+    world.service("admin", loadBalancerSourceRanges=["192.0.2.0/24"], ports=[{"port": 80, "nodePort": 30081}])
+    world.rest()
+    (group,) = [name for name, addresses in world.groups().items() if addresses == world.addresses("media")]
+    assert entry(world, group) == {"nodePorts": "Closed", "nodePortRanges": ["30081-30081"]}
 
 
 def test_a_new_node_port_in_the_default_range_changes_no_entry():
@@ -103,23 +113,44 @@ def test_a_users_group_keeps_the_ports_of_a_service_with_external_ips_open():
 
 
 @pytest.mark.parametrize(
-    "group, service, is_exposed",
+    "group, service, is_closed",
     [
         ({}, PRIVATE, True),
-        ({"nodePorts": "Closed"}, PRIVATE, False),
+        ({}, PRIVATE | {"loadBalancerClass": "example.com/other"}, True),
+        ({"nodePorts": "Open"}, PRIVATE, False),
         ({}, PRIVATE | {"ports": [{"port": 80}]}, False),
         ({}, PRIVATE | {"loadBalancerSourceRanges": ["0.0.0.0/0"]}, False),
         ({}, PRIVATE | {"loadBalancerSourceRanges": ["192.0.2.0/24", "0.0.0.0/0"]}, False),
         ({}, PRIVATE | {"loadBalancerSourceRanges": ["192.0.2.0/24", "::/0"]}, True),
     ],
 )
-def test_an_event_and_doctor_warn_if_source_ranges_can_be_bypassed(group, service, is_exposed):
-    world = with_pool(**group)
+def test_a_group_closes_only_the_node_ports_of_services_with_source_ranges(group, service, is_closed):
+    world = ServiceWorld()
+    world.apply_group("front", "10.77.0.100", **group)
+    world.service("ingress", ports=[{"port": 443, "nodePort": 30443}])
+    assert entry(world, "front") == {}
     world.service("admin", **service)
-    world.rest()
-    remedy = "set group.nodePorts of CarpPool lan to Closed"
-    assert [name for name, note in world.told if remedy in note] == ["admin"] * is_exposed
-    assert (remedy in words(carp(world, "doctor")[1])) is is_exposed
+    assert entry(world, "front") == ({"nodePorts": "Closed", "nodePortRanges": ["30080-30080"]} if is_closed else {})
+    world.service("admin", type="ClusterIP")
+    assert entry(world, "front") == {}
+
+
+@pytest.mark.parametrize("count, listed", [(40, 40), (MAX_NODE_PORT_RANGES + 1, 0)])
+def test_a_group_closes_the_whole_range_if_it_cannot_list_the_restricted_ports(count, listed):
+    world = ServiceWorld()
+    world.apply_group("front", "10.77.0.100")
+    ports = [{"port": 1 + number, "nodePort": 30000 + 2 * number} for number in range(count)]
+    world.service("admin", **PRIVATE | {"ports": ports})
+    fields = entry(world, "front")
+    assert (fields["nodePorts"], len(fields.get("nodePortRanges", ()))) == ("Closed", listed)
+
+
+def test_a_restricted_node_port_stays_open_for_a_service_that_has_it_as_its_port():
+    world = ServiceWorld()
+    world.apply_group("front", "10.77.0.100")
+    world.service("admin", **PRIVATE)
+    world.service("media", type="ClusterIP", externalIPs=["10.77.0.100"], ports=[{"port": 30080}, {"port": 32400}])
+    assert entry(world, "front")["servicePorts"] == ["10.77.0.100 TCP 30080-30080"]
 
 
 @pytest.mark.parametrize("text", ["", "0", "65536", "9-8", "1-2-3", "http", "\u0663"])
