@@ -204,6 +204,6 @@ def test_the_notes_advise_marks_only_with_cilium_and_a_pool_only_at_first(cluste
         assert ":older starts on the nodes" in with_tag
         with_marks = notes("--set", "detour.markPods=true", "--dry-run=server").partition("NOTES:")[2]
         assert "markPods" not in with_marks
-        assert "detection: DeadTime" in with_marks
+        assert "A failover takes about 3 s" in with_marks
     finally:
         api.delete("apiextensions.k8s.io/v1/CustomResourceDefinition", "ciliumnodes.cilium.io")

@@ -77,12 +77,14 @@ def allocate(
     node_addresses: Mapping[str, str],
     supply: VhidCandidates,
     refused: Mapping[str, Refusal],
+    gateways: Mapping[str, str],
 ) -> dict[str, int | Refusal]:
     """Return the VHID of each group by name, or the reason why the group is refused.
 
     ``node_addresses`` maps the nodes' own addresses to their names. ``supply`` lists the VHIDs to
     choose from. ``refused`` contains the groups that are already refused for another reason. They
-    get nothing new, but keep the VHID and the addresses that they already use.
+    get nothing new, but keep the VHID and the addresses that they already use. ``gateways`` maps
+    each default gateway to a node that uses it.
     """
     ordered = sorted(
         claims, key=lambda claim: (claim.group.created, claim.group.uid, claim.group.name)
@@ -94,6 +96,7 @@ def allocate(
     for claim in ordered:
         group = claim.group
         conflict = _address_refusal(claim, addresses, node_addresses, groups)
+        conflict = conflict or _gateway_refusal(claim, gateways)
         if group.name in refused:
             outcome: int | Refusal = refused[group.name]
         elif group.is_ours:
@@ -149,6 +152,25 @@ def _address_refusal(
                 "no host has",
             )
     return None
+
+
+def _gateway_refusal(claim: Claim, gateways: Mapping[str, str]) -> Refusal | None:
+    """Refuse a group that would take the address of the nodes' router.
+
+    A CARP router can share its address with the group. That needs its VHID and its key, and whoever
+    has written both has not mistyped an address.
+    """
+    group = claim.group
+    if group.is_ours or (group.vhid and group.secret):
+        return None
+    address = min((group.address_texts - claim.running.addresses) & gateways.keys(), default=None)
+    if address is None:
+        return None
+    return Refusal(
+        Reason.NODE_ADDRESS,
+        f"{address} is the default gateway of node {gateways[address]}; choose an address that no "
+        "host has. To share it with a CARP router, set vhid and authentication.secretRef",
+    )
 
 
 def _describe_conflict(address: str, group: CarpGroup, owner: CarpGroup) -> str:

@@ -28,6 +28,7 @@ from .membership import Membership
 from .networks import find_interface, placement_of_entry
 from .preference import order_by_tier, tiers_of
 from .ranks import RankBalancer, rank_members
+from .waiting import with_waiting
 from .world import KeyRing, Member, Refusal, World
 
 
@@ -71,6 +72,8 @@ def decide(
     sync group fail over together, so this group copies the leader's ranks. ``balance`` counts how
     often each node ranks first or second in a group, so that the masters can be distributed evenly.
     """
+    if world.cilium_replaces_kube_proxy:
+        group = with_waiting(group, world.control_plane.published)
     actual = world.entries(group)
     stored = {node: entry["advskew"] for node, entry in actual.items() if "advskew" in entry}
     current_ranks = _known_ranks(stored, actual, before)

@@ -118,6 +118,8 @@ def next_ring(
     the keys that members may still have, so that a name is never reused for a different key.
     ``settled`` says that every member runs the current ring. ``make`` returns a new random key.
     """
+    if ring is not None and source is None and _is_restored(ring, group):
+        return replace(ring, owner=group.uid)
     if ring is None or not ring.is_usable or ring.owner != group.uid:
         name = _new_name(known | (ring.keys.keys() if ring else frozenset()))
         return KeyRing(
@@ -130,6 +132,22 @@ def next_ring(
     if ring.sign != ring.newest:
         return replace(ring, sign=ring.newest)
     return replace(ring, keys={ring.sign: ring.keys[ring.sign]})
+
+
+def _is_restored(ring: KeyRing, group: CarpGroup) -> bool:
+    """Return whether the ring comes from a backup, and has keys that the group can use.
+
+    A restore drops the owner of the Secret. The ring of a deleted group still names that group
+    until the garbage collector removes it.
+    """
+    if ring.owner or not ring.is_usable:
+        return False
+    try:
+        for key in ring.keys.values():
+            read_key(key, group.mode)
+    except ValueError:
+        return False
+    return True
 
 
 def _begin_rotation(

@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv6Address
 
 from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup, read_addresses
-from carp_operator.api.node import Interface
+from carp_operator.api.node import CarpNode, Interface
 from carp_protocol.settings.config import PeerMode
 from carp_protocol.settings.reader import pattern_problem
 
@@ -126,3 +126,12 @@ def networks_of(place: Placement, interfaces: Iterable[Interface | None]) -> fro
         return frozenset(networks)
     first_address = "".join(map(str, place.addresses[:1]))
     return frozenset({f"interface {place.interface or place.pattern or 'of ' + first_address}"})
+
+
+def reported_networks(node: CarpNode, group: str) -> frozenset[str]:
+    """Return the subnets of the interface on which the node says that it runs the group."""
+    report = node.groups.get(group)
+    for interface in node.interfaces:
+        if report and interface.name == report.interface:
+            return interface.networks
+    return frozenset()

@@ -69,7 +69,7 @@ class NodePortUsage:
 
     def closed_by(self, group: CarpGroup) -> tuple[PortRange, ...]:
         """Return the ports that the group closes."""
-        if not group.sets_node_ports:
+        if "node_ports" not in group.config.written:
             return self.restricted
         return self.ranges if group.config.node_ports is NodePorts.CLOSED else ()
 

@@ -63,7 +63,8 @@ class KeyRing:
     """The value of the group's annotation ``kubecarp.io/rotate-key`` when the newest key was
     created. A user requests a rotation by changing that annotation."""
     owner: str = ""
-    """The UID of the group. A ring left by a deleted group of the same name is not used."""
+    """The UID of the group, or "" after a restore. A ring left by a deleted group of the same name
+    is not used."""
     version: str = field(default="", compare=False)
     """The resourceVersion of the Secret. It also changes if a person edits a key."""
 
@@ -124,6 +125,7 @@ class World:
     has that condition only while its clients get no answer."""
     control_plane: ControlPlane = field(default_factory=ControlPlane)
     node_ports: NodePortUsage = field(default_factory=NodePortUsage)
+    cilium_replaces_kube_proxy: bool = False
     """Derived from ``services``, once for all groups."""
     drops_omissions: bool = False
     """True if the API server did not store ``spec.omitMasterOf``, because its CRD is older."""

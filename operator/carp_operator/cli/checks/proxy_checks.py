@@ -16,6 +16,7 @@ from carp_operator.cli.model.service_proxy import (
 )
 from carp_operator.cli.model.snapshot import Snapshot
 from carp_operator.cli.text import listed
+from carp_operator.groups.waiting import cilium_replaces_kube_proxy
 from carp_protocol.settings.config import Detection, MacAddress
 
 from .cni_checks import replaces_kube_proxy
@@ -59,6 +60,9 @@ def _check_interruptions(snapshot: Snapshot, groups: Iterable[CarpGroup]) -> Ite
             "it replaces kube-proxy and bypasses netfilter, so clients of Services that wait for a "
             f"dead master are not reset; give them a timeout. See {_GUIDE}"
         )
+    # The operator lets the groups wait, unless a running kube-proxy hides that Cilium replaces it.
+    if cilium_replaces_kube_proxy(snapshot.carp_nodes.values()):
+        return
     if moving := [one.name for one in groups if one.name in with_services and not _waits(one)]:
         yield _cilium_note(
             f"a short pause of the master resets the busy connections of {listed(moving)}; if you "

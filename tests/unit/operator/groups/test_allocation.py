@@ -38,7 +38,7 @@ def run(
     first: int = 1,
     last: int = 255,
 ) -> dict[str, Any]:
-    return allocate(claims, own or {}, VhidCandidates(range(first, last + 1)), refused or {})
+    return allocate(claims, own or {}, VhidCandidates(range(first, last + 1)), refused or {}, {})
 
 
 def test_clusters_start_at_different_high_vhids_and_can_use_the_whole_range():
