@@ -104,6 +104,16 @@ class History:
     def served(self):
         return {name for name, address in self.wanted().items() if self.cluster.serving(address)}
 
+    def in_wrong_pool(self):
+        """The Services that ask for a pool, and have no address because they may not keep that of another one."""
+        return {
+            name
+            for name, body in self.cluster.objects[Kind.SERVICE].items()
+            if "kubecarp.io/pool" in body["metadata"]["annotations"]
+            and not self.cluster.addresses(name)
+            and self.cluster.said(name)[0] in ("NoPool", "NoNetwork", "PoolExhausted", "GroupRefused")
+        }
+
     def could_serve(self, address):
         """The working nodes that the selector of the address's group allows. All nodes are on one network."""
         cluster = self.cluster
@@ -126,7 +136,7 @@ class History:
         for _ in range(self.dice.randint(1, 3)):
             self.cluster.work()
             print("   ", self.cluster.groups())
-            assert before <= self.served(), "the operator took an address from its last working member"
+            assert before - self.in_wrong_pool() <= self.served(), "the operator took an address from its last working member"
             before = self.served()
         for name, address in self.wanted().items():
             assert name in before or not self.could_serve(address), f"{address} has no working member"
