@@ -6,8 +6,7 @@ from typing import Any
 
 import pytest
 
-from lab.clusters.real_cluster import RealCluster
-from lab.fakes.manifests import carp_group
+from lab.clusters.real_cluster import VIP, RealCluster
 from lab.hosts.namespace import wait_until
 from lab.kube.kube_client import Json
 from lab.kube.services import SERVICE, addresses_of, assigned
@@ -90,14 +89,15 @@ def test_a_client_outside_the_source_ranges_reaches_no_port_of_any_virtual_ip(we
     def node_port(name):
         return web.api.get(SERVICE, name, "default")["spec"]["ports"][0]["nodePort"]
 
-    front = "10.77.0.200"
-    web.apply(carp_group("front", front), web_service("ingress", type="NodePort"))
+    for node in web.nodes.values():
+        node.use_proxy_mode("iptables")  # The default of kube-proxy, which accepts NodePorts at every address.
+    web.apply(web_service("ingress", type="NodePort"))
     address = served(web)
-    wait_until(lambda: connects(front, node_port("web")), CHANGED_S, "the NodePort answers at the group", 0.1)
+    wait_until(lambda: connects(VIP, node_port("web")), CHANGED_S, "the NodePort answers at the group", 0.1)
     change(web, loadBalancerSourceRanges=["10.77.0.250/32"])
-    ways = [(vip, port) for vip in (address, front) for port in (80, node_port("web"))]
+    ways = [(vip, port) for vip in (address, VIP) for port in (80, node_port("web"))]
     wait_until(lambda: not any(connects(*way) for way in ways), CHANGED_S, "every way is closed", 0.1)
-    assert connects(front, node_port("ingress"))
+    assert connects(VIP, node_port("ingress"))
     assert not connects(address, node_port("ingress"))
     web.api.delete(SERVICE, "ingress", "default")
 
