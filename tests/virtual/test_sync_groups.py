@@ -4,6 +4,7 @@ Whatever happens to one network, both addresses are on one router.
 """
 
 import contextlib
+import json
 
 import pytest
 
@@ -200,3 +201,19 @@ def test_an_address_does_not_move_between_hosts_without_the_first_group(world):
     began = world.now
     world.run(10)
     assert servers(world, began) == [["c"], ["a"]]
+
+
+def test_a_handover_to_a_cloned_host_moves_the_whole_sync_group(world):
+    a, _, c = hosts = add_routers(world, 3)
+    for host in hosts:
+        host.configure(*gateway(250 - 50 * host.number))
+    for twin in a, c:
+        (twin.directory / "state").mkdir(exist_ok=True)
+        (twin.directory / "state/state.json").write_text(json.dumps({"sender_id": 7 << 40, "epoch": 1000}))
+    world.start_in_order(*hosts)
+    world.run(5)
+    before = owners(world)
+    a.request("handover", group="lan", to=c.address)
+    world.run(0.5)
+    assert owners(world) != before
+    assert [c.group(name)["state"] for name in ("lan", "wan")] == ["MASTER", "MASTER"]

@@ -11,6 +11,7 @@ from typing import Any
 
 PARSE_ERRORS = (KeyError, TypeError, ValueError, AttributeError, OverflowError)
 """The exceptions that a JSON value with an unexpected structure can cause."""
+ONLY_FOR_BACKUPS = "No longer written. kubectl would refuse an old backup without this field."
 MAX_CIDR_LENGTH = 49
 """The maximum length of an IPv6 address with its prefix length, in characters."""
 MAX_JSON_INTEGER = 2**53

@@ -136,7 +136,9 @@ class History:
         for _ in range(self.dice.randint(1, 3)):
             self.cluster.work()
             print("   ", self.cluster.groups())
-            assert before - self.in_wrong_pool() <= self.served(), "the operator took an address from its last working member"
+            assert before - self.in_wrong_pool() <= self.served(), (
+                "the operator took an address from its last working member"
+            )
             before = self.served()
         for name, address in self.wanted().items():
             assert name in before or not self.could_serve(address), f"{address} has no working member"
