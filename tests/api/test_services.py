@@ -271,3 +271,13 @@ def test_the_finalizer_of_a_former_load_balancer_does_not_hold_up_a_deletion(age
     api.create(service("new", loadBalancerIP=address))
     api.wait_gone(SERVICE, "old", "default")
     assert assigned(api, "new") == [address]
+
+
+def test_that_finalizer_goes_when_the_service_gets_another_type(agents, api, operator):
+    api.create(carp_pool())
+    web = service()
+    web["metadata"]["finalizers"] = ["service.kubernetes.io/load-balancer-cleanup"]
+    api.create(web)
+    assigned(api)
+    api.patch(SERVICE, "web", {"spec": {"type": "ClusterIP"}}, "default")
+    api.wait(SERVICE, "web", lambda one: "finalizers" not in one["metadata"], "has no finalizer", namespace="default")

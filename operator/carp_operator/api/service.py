@@ -50,7 +50,7 @@ balancers."""
 _KUBE_VIP_MARKS = ("kube-vip.io/loadbalancerIPs", "kube-vip.io/vipHost")
 """The annotations by which a Service shows that kube-vip has served it."""
 CLEANUP_FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
-"""The finalizer that a load balancer removes when a Service is deleted. kubecarp never adds it."""
+"""The finalizer that a load balancer removes when a Service no longer needs it. We never add it."""
 _WAITING = "waiting"
 """A marker in the annotation with the last addresses: the Service was waiting for an address."""
 OUR_ANNOTATIONS = (
@@ -145,8 +145,13 @@ class Service:
     has_source_ranges: bool = False
     """Whether ``loadBalancerSourceRanges`` keeps some clients out."""
     egress: EgressFields = field(default_factory=EgressFields)
-    awaited_finalizers: tuple[str, ...] = ()
-    """The finalizers for which its deletion waits. Empty unless a user has deleted it."""
+    finalizers: tuple[str, ...] = ()
+    is_deleted: bool = False
+
+    @property
+    def awaited_finalizers(self) -> tuple[str, ...]:
+        """The finalizers for which its deletion waits. Empty unless a user has deleted it."""
+        return self.finalizers if self.is_deleted else ()
 
     @property
     def reassigned(self) -> bool:
@@ -266,9 +271,8 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
             node_ports=node_ports,
             has_source_ranges=_has_source_ranges(spec),
             egress=egress,
-            awaited_finalizers=tuple(
-                metadata.get("finalizers") or () if metadata.get("deletionTimestamp") else ()
-            ),
+            finalizers=tuple(metadata.get("finalizers") or ()),
+            is_deleted=bool(metadata.get("deletionTimestamp")),
         )
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise BadObject(f"a Service cannot be read: {type(error).__name__}: {error}") from error

@@ -205,12 +205,13 @@ class AddressAllocator:
                 ServiceReason.ADDRESS_TAKEN,
                 f"{address} is the address of the control plane; ask for another address",
             )
-        if self.pools.owner(address) is None:
+        owner = self.pools.owner(address)
+        if owner is None:
             return AddressProblem(
                 ServiceReason.NOT_IN_POOL,
                 f"{address} is in no CarpPool; ask for another address, or add it to a pool",
             )
-        if problem := self.wrong_pool(address, service):
+        if problem := self._refuse_pool(owner, service) or self.wrong_pool(address, service):
             return problem
         if not self.pools.is_usable(address):
             return AddressProblem(
@@ -297,6 +298,9 @@ class AddressAllocator:
         An address that was removed from its pool still counts as one of that pool, so a Service
         that asks for the pool keeps the address until a user reassigns it.
         """
+        # If pools overlap, the older one owns the address, but the one that it asks for has it too.
+        if (named := self.pools.named(service.pool)) and address in named:
+            return self._refuse_pool(named, service)
         name = self.pools.name_of(address)
         if name and service.pool not in ("", name):
             message = (

@@ -154,3 +154,28 @@ def test_a_pool_with_a_selector_wins_a_tie(cluster, priority, expected):
     cluster.service("till")
     assert outcome(cluster) == ([PUBLIC], "Assigned", True), "a Service that has an address stays"
     assert cluster.addresses("till") == [expected]
+
+
+def test_a_service_keeps_the_address_of_its_pool_when_an_older_pool_grows_over_it(cluster):
+    cluster.now += 5
+    cluster.pool("internal", INTERNAL, autoAssign=False)
+    cluster.service("db", annotations={OURS: "internal"})
+    cluster.rest()
+    cluster.pool("public", f"{INTERNAL}-{PUBLIC}")
+    assert outcome(cluster) == ([INTERNAL], "Assigned", False)
+
+
+def test_migrated_services_get_their_addresses_back_when_the_pool_gets_the_right_name():
+    cluster = ServiceWorld()
+    before = {"one": "10.77.0.202", "two": "10.77.0.201"}
+    for name, address in before.items():
+        cluster.service(name, address, annotations={"metallb.io/address-pool": "first"})
+    cluster.pool("default", "10.77.0.200-203")
+    cluster.rest()
+    assert cluster.addresses("one") == cluster.addresses("two") == []
+    cluster.delete(Kind.POOL, "default")
+    cluster.rest()
+    cluster.begin()
+    cluster.pool("first", "10.77.0.200-203")
+    cluster.rest()
+    assert {name: "".join(cluster.addresses(name)) for name in before} == before
