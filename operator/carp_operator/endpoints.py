@@ -89,7 +89,7 @@ def _listen(address: str, handle: Callable[[str, str], HttpResponse]) -> list[We
     host, port = parse_host_port(address if ":" in address else f":{address}")
     # The kubelet probes the pod's address like any other client. With a rate limit, other clients
     # could make the probes fail and get the operator restarted.
-    listen = partial(WebServer, port=port, page=handle, rationed=False)
+    listen = partial(WebServer, port=port, page=handle)
     if not host:
         return [listen(host)]
     hosts = {

@@ -224,7 +224,6 @@ class Endpoints:
             retry_s=retry_s,
             stop=never,
             complain=self._log.warning,
-            rationed=False,
         )
         assert server is not None
         self.bound = server.bound

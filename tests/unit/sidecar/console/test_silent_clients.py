@@ -17,7 +17,7 @@ from carp_common import webserver
 from carp_operator import endpoints as operator_endpoints
 from carp_sidecar.console import endpoints as sidecar_endpoints
 from released.ports import reserved_port
-from unit.fake_daemon import DEADLINE_S, FakeDaemon, until
+from unit.fake_daemon import DEADLINE_S, FakeDaemon, group_status, until
 from unit.sidecar.console.served_endpoints import get, served
 
 
@@ -75,6 +75,7 @@ async def test_clients_that_do_not_read_make_room(crowd, monkeypatch):
     async with sidecar() as address:
         await crowd(address, webserver._MAX_ACTIVE_CLIENTS, b"GET /metrics HTTP/1.1\r\n\r\n")
         assert await get(address, "/healthz") == (200, "ok\n")
+        assert await get(address, "/metrics", "HEAD") == (200, "")
 
 
 @pytest.mark.needs("ipv6")
@@ -96,9 +97,45 @@ async def test_the_operator_accepts_a_port_alone():
 async def test_only_the_sidecar_rations_its_answers(monkeypatch, server):
     """Kubelet would wait behind all other clients.
 
-    The turn never ends here, so a ration would hold up the ninth request.
+    The period never ends here, so a ration would hold up the ninth request.
     """
-    monkeypatch.setattr(webserver, "_CLIENT_TURN_S", 600)
+    monkeypatch.setattr(webserver, "_RATE_PERIOD_S", 600)
     async with server() as address:
         for _ in range(webserver._MAX_ACTIVE_CLIENTS + 1):
             assert await get(address, "/healthz") == (200, "ok\n")
+
+
+async def test_ten_groups_are_probed_within_one_period_of_the_rate_limit(monkeypatch):
+    monkeypatch.setattr(webserver, "_RATE_PERIOD_S", 600)
+    names = [f"group-{number}" for number in range(10)]
+    async with served(FakeDaemon(*(group_status(name, master=None) for name in names))) as address:
+        answers = await asyncio.gather(*(get(address, f"/groups/{name}/master") for name in names))
+        assert answers == [(503, "BACKUP\n")] * 10
+
+
+@pytest.mark.parametrize("path", ["/groups/intranet/master", "/metrics", "/readyz", "/unknown"])
+async def test_a_path_beyond_its_rate_limit_does_not_delay_healthz(crowd, monkeypatch, path):
+    monkeypatch.setattr(webserver, "_RATE_PERIOD_S", 600)
+    monkeypatch.setattr(sidecar_endpoints, "_RATES", dict.fromkeys(sidecar_endpoints._RATES, 1))
+    limit = webserver._MAX_WAITING_CLIENTS
+    daemon = FakeDaemon()
+    async with served(daemon) as address:
+        still_open = await crowd(address, limit + 30, f"GET {path} HTTP/1.1\r\n\r\n".encode())
+        await until(lambda: still_open() == limit)
+        assert await get(address, "/healthz?verbose") == (200, "ok\n")
+        assert daemon.caught_up <= 2
+
+
+async def test_a_request_whose_client_has_left_is_not_served(monkeypatch):
+    monkeypatch.setattr(webserver, "_RATE_PERIOD_S", 600)
+    monkeypatch.setattr(sidecar_endpoints, "_RATES", {"/healthz": 1})
+    daemon = FakeDaemon()
+    async with served(daemon) as address:
+        assert await get(address, "/healthz") == (200, "ok\n")
+        with socket.create_connection(address, DEADLINE_S) as client:
+            client.sendall(b"GET /healthz HTTP/1.1\r\n\r\n")
+            client.shutdown(socket.SHUT_WR)  # The server sees the same after a close.
+            assert await asyncio.to_thread(client.recv, 1) == b""
+        monkeypatch.setattr(webserver, "_RATE_PERIOD_S", 0)
+        assert await get(address, "/healthz") == (200, "ok\n")
+        assert daemon.caught_up == 2
