@@ -8,7 +8,7 @@ from typing import Any
 
 from carp_agent.services import Service, Slice
 from carp_common.detour_view import address_length
-from carp_common.egress import Egress
+from carp_common.egress import NO_ADDRESS, Egress
 
 _EVERYWHERE = "0.0.0.0/0", "::/0"
 
@@ -29,7 +29,10 @@ def group_addresses_untrusted(body: Any) -> tuple[str, ...]:
 
 
 def egress_entries(services: Mapping[str, Service], slices: Iterable[Slice]) -> Iterator[Egress]:
-    """Yield an entry for each address of each Service with a grant, the oldest Service first."""
+    """Yield an entry for each address of each Service with a grant, the oldest Service first.
+
+    A family without an address gets an entry too, so that the pods cannot leave over it.
+    """
     granted = sorted((one.created, name, one.grant) for name, one in services.items() if one.grant)
     pods = defaultdict[str, set[str]](set)
     nodes = defaultdict[str, set[str]](set)
@@ -49,6 +52,12 @@ def egress_entries(services: Mapping[str, Service], slices: Iterable[Slice]) -> 
                 destinations=_in_family(packed, grant.destinations or _EVERYWHERE),
                 service_ports=tuple(sorted(ports[packed])),
             )
+        sizes = {len(packed) for packed, _ in services[name].assigned}
+        for address in NO_ADDRESS:
+            packed = ip_address(address).packed
+            destinations = _in_family(packed, grant.destinations or _EVERYWHERE)
+            if len(packed) not in sizes and pods[name] and destinations:
+                yield Egress(name, address, (), _in_family(packed, pods[name]), (), destinations)
 
 
 def _ports_by_address(services: Iterable[Service]) -> defaultdict[bytes, set[int]]:

@@ -11,6 +11,8 @@ from typing import Any, NamedTuple
 
 GRANT_CONDITION = "kubecarp.io/EgressAccepted"
 """The condition of a Service whose message is its ``Grant``."""
+NO_ADDRESS = "0.0.0.0", "::"
+"""What ``Egress.address`` is for a family in which the Service has no address."""
 
 
 class EgressReason(StrEnum):
@@ -20,7 +22,7 @@ class EgressReason(StrEnum):
     """Every ready node with a pod of the Service translates it, and gets its replies."""
     INVALID_REQUEST = "InvalidRequest"
     """An annotation is malformed, or the Service is not of type LoadBalancer. If egress was on, it
-    continues with the last valid annotations.
+    continues with the last valid annotations. Otherwise it stays off.
 
     Remedy: Correct what the message names.
     """
@@ -30,22 +32,26 @@ class EgressReason(StrEnum):
     Remedy: Set ``spec.selector``.
     """
     UNSUPPORTED = "Unsupported"
-    """A node runs no detour of this version, uses Cilium or IPVS, or lacks a kernel option.
+    """A node runs no detour of this version, uses Cilium or IPVS, or lacks a kernel option. Only
+    in the last case can it refuse the connections of its pods.
 
     Remedy: Correct what the message names, or run the pods on other nodes.
     """
     NO_REPLIES = "NoReplies"
-    """The probes of a node have not come back for 10 s, or another host has the address.
+    """The probes of a node have not come back for 10 s, so it refuses the connections of its pods.
+    Or another host has the address.
 
     Remedy: Let switches, routers and firewalls pass the nodes' packets with any source address.
     """
     OTHER_INTERFACE = "OtherInterface"
-    """A node routes a destination through an interface that is not in the address's network.
+    """A node routes a destination through an interface that is not in the address's network, and
+    refuses the connections to it.
 
     Remedy: Use an address of that interface's network, or set ``kubecarp.io/egress-destinations``.
     """
     NO_FREE_PORTS = "NoFreePorts"
-    """The address has no block left for a node, or a node has nearly used up its ports.
+    """The address has no block left for a node, which then refuses the connections of its pods. Or
+    a node has nearly used up its ports.
 
     Remedy: Let the pods reuse their connections, or divide them among several addresses.
     """
@@ -60,8 +66,8 @@ class EgressReason(StrEnum):
     Remedy: Remove the annotation from one of the Services, or change a selector.
     """
     PENDING = "Pending"
-    """The Service waits for its address, or a node for its ports or its first probe. Or the
-    report of a node may be outdated."""
+    """The Service waits for its address, or a node for its ports or its first probe. New
+    connections wait for 10 s, and are then refused. Or the report of a node may be outdated."""
     NO_PODS = "NoPods"
     """The Service selects no pod on a ready node."""
 
@@ -136,7 +142,7 @@ class Grant(NamedTuple):
 
 
 class Egress(NamedTuple):
-    """One address of one Service with egress, in the view of one node."""
+    """One address family of one Service with egress, in the view of one node."""
 
     service: str
     """The Service, as ``namespace/name``."""
@@ -150,6 +156,11 @@ class Egress(NamedTuple):
     """The networks in the family of ``address`` to which the pods connect from it."""
     service_ports: tuple[int, ...] = ()
     """The ports of all Services at the address, which no block may use."""
+
+    @property
+    def has_address(self) -> bool:
+        """Whether the Service has an address in this family."""
+        return self.address not in NO_ADDRESS
 
     @classmethod
     def decode_untrusted(cls, row: Any) -> "Egress":

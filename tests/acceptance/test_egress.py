@@ -164,6 +164,21 @@ def test_behind_a_firewall_the_first_connection_of_a_pod_without_the_init_contai
             outside.run("nft", "delete table ip admin")
 
 
+def test_pods_cannot_leave_over_a_family_in_which_their_service_has_no_address(cluster):
+    def expecting(ipv4, ipv6):
+        return [one._replace(source=ipv6 if ":" in one.server else ipv4) for one in callers(cluster, "web")]
+
+    service = egress_service(addresses=["192.0.2.1"])  # No pool has this address.
+    service["spec"]["ipFamilyPolicy"] = "SingleStack"
+    with unharmed({"other pods": callers(cluster, "other")}):
+        cluster.apply(service)
+        wait_sources(expecting("", ""))
+        cluster.api.annotate(SERVICE, "web", {"kubecarp.io/addresses": VIP}, "default")
+        wait_sources(expecting(VIP, ""))
+        cluster.plane.kubectl("annotate", "service", "web", "kubecarp.io/egress-destinations=0.0.0.0/0")
+        wait_sources([one._replace(source=VIP) if "." in one.server else one for one in callers(cluster, "web")])
+
+
 def test_the_commands_of_the_guide_give_a_deployment_its_address(cluster):
     def paste(command, stdin=""):
         in_the_lab = stdin.replace("192.0.2.210", address)

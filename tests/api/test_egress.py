@@ -46,7 +46,7 @@ def test_an_annotation_reaches_the_rules_of_all_nodes_and_its_removal_leaves_not
     api.create(
         selected_slice("web", endpoint("10.244.0.2", "a"), endpoint("10.244.1.2", "b", conditions={"ready": False}))
     )
-    works = f"its pods connect from {VIP4} on 2 nodes; over IPv6 they keep the node's address"
+    works = f"its pods connect from {VIP4} on 2 nodes; over IPv6 their connections are refused"
     body = wait(lambda said: said.get(EGRESS_CONDITION, "").startswith(works), "has egress")
     assert all(f"snat to {VIP4}:{ports}" in rules() for ports in ("32768-40959", "40960-49151"))
 

@@ -206,7 +206,7 @@ CASES = [
         {"node": "b"},
     ),
     Case("a pool is nearly full", "PoolNearlyFull", {POOL["assigned"]: "19x60"}, {"pool": "office"}, minutes=20),
-    Case("pods keep their node's address", "EgressFailing", {EGRESS["NoReplies"]: "1x60"}, {"name": "default/web"}),
+    Case("connections are refused", "EgressFailing", {EGRESS["NoReplies"]: "1x60"}, {"name": "default/web"}),
     Case(
         "few egress ports are free",
         "EgressPortsNearlyFull",

@@ -150,7 +150,7 @@
   for: 2m
   annotations:
     summary: Egress of the Service {{ $labels.name }} does not work
-    description: Some of its pods connect from the address of their node, or find no free port. `kubectl carp doctor` names the node and the reason.
+    description: Some of its pods cannot connect from its address, so their connections are usually refused. `kubectl carp doctor` names the node and the reason.
     runbook_url: $RUNBOOK#egress-does-not-work
 
 - alert: KubecarpEgressPortsNearlyFull

@@ -84,7 +84,10 @@ class ServiceReports:
         ``with_blocks`` are the nodes that have source ports. Nodes that are not ready are ignored.
         """
         if not self._masters:
-            message = f"it has no address; the condition {ASSIGNED_CONDITION} says why"
+            message = (
+                "it has no address, so the connections of its pods are refused; "
+                f"the condition {ASSIGNED_CONDITION} says why"
+            )
             return Outcome(EgressReason.PENDING, message)
         nodes = sorted(name for name in self.with_pods if self._world.nodes[name].ready)
         problems = [
@@ -109,7 +112,7 @@ class ServiceReports:
         message = f"its pods connect from {' and '.join(self._masters)} on {where}"
         for family in self._lacking_families(nodes, destinations):
             message += (
-                f"; over {family} they keep the node's address, because the Service has no such "
+                f"; over {family} their connections are refused, because the Service has no such "
                 "address (see spec.ipFamilyPolicy)"
             )
         return Outcome(EgressReason.TRANSLATED, message)
@@ -147,7 +150,10 @@ class ServiceReports:
         if report.reason == EgressReason.TRANSLATED:
             return None
         if report.reason == EgressReason.PENDING and not has_block:
-            message = f"all {len(LAYOUT)} blocks of ports are taken; run the pods on fewer nodes"
+            message = (
+                f"all {len(LAYOUT)} blocks of ports are taken, so it refuses the connections of "
+                "its pods; run the pods on fewer nodes"
+            )
             return Outcome(EgressReason.NO_FREE_PORTS, message)
         # The node may run a later release, which has more reasons.
         reason = report.reason if report.reason in _URGENCY else EgressReason.UNSUPPORTED

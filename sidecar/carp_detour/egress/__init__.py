@@ -12,15 +12,17 @@ owns its port:
 Only the pod's node has state for the connection, and every node has the rules that forward replies.
 So a move of the address changes no rule, needs no API server and loses no connection.
 
-A translated connection whose replies get lost is worse than one from the node's own address. A node
-therefore sends probes from each block, which have to return by the same path as a real reply. It
-uses a block only while they do, and such a block is *proven*.
+A node sends probes from each block, which have to return by the same path as a real reply. It uses
+a block only while they do, and such a block is *proven*. A connection that should have the address
+but cannot get it is refused, so that it never leaves with the node's address. The rules for that
+are the *guard*.
 
 A node reports how many ports it needs, and the operator adds blocks. A block that the node no
 longer needs is *draining*: it gets no new connections, and is released once it is empty.
 
 Read ``plan.py`` first, which decides from the view what this node should do. ``probes.py`` and
 ``proofs.py`` decide which blocks are proven, and ``ports.py`` how they are used. ``rules.py``
-builds the nftables rules, and ``outdated.py`` finds the open connections that contradict them.
-``part.py`` does the IO, with the help of ``network.py``, ``port_meter.py`` and ``connections.py``.
+and ``guard_rules.py`` build the nftables rules, and ``outdated.py`` finds the open connections that
+contradict them. ``part.py`` does the IO, with the help of ``network.py``, ``guards.py``,
+``port_meter.py`` and ``connections.py``.
 """

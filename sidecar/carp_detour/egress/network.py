@@ -63,6 +63,13 @@ class Network:
                 return destination
         return ""
 
+    def exits(
+        self, destinations: Iterable[str], pod: bytes, nodes: Container[bytes]
+    ) -> frozenset[int]:
+        """Return the devices through which a pod's routes to these networks leave the cluster."""
+        routes = (self._route(_host_in(destination), pod) for destination in destinations)
+        return frozenset(device for device, neighbor in routes if device and neighbor not in nodes)
+
     def refuses_replies(self, address: bytes) -> bool:
         """Return whether ``rp_filter`` would drop the replies that the master passes to this node.
 

@@ -8,6 +8,7 @@ from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 
+from carp_common.departure import DEPARTURE_FILE
 from carp_common.detour_view import Subnet, View, address_length, packed
 from carp_common.egress import EgressReason
 from carp_common.kernel.netfilter import Netfilter
@@ -15,17 +16,19 @@ from carp_common.kernel.nft_decoding import read_elements
 from carp_common.status.detour import DetourFields
 from carp_common.status.egress_report import EGRESS_REPORTS
 from carp_detour.departure import is_replaced
-from carp_detour.egress import connections, rules
+from carp_detour.egress import connections, guard_rules, rules
+from carp_detour.egress.guards import Guards
 from carp_detour.egress.network import Network
 from carp_detour.egress.outdated import is_outdated, outdating_facts
 from carp_detour.egress.plan import (
+    REFUSED,
     Finding,
     Observations,
     Plan,
     Source,
     Translation,
     own_addresses,
-    plan_egress,
+    plan_families,
     report,
 )
 from carp_detour.egress.port_meter import PortMeter
@@ -39,11 +42,14 @@ from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.part import RENEW_S
 from carp_detour.worker import Worker
 
-_CILIUM = "Cilium's masquerading can bypass the rules of kubecarp; use its own egress gateway"
+_CILIUM = (
+    "Cilium's masquerading can bypass the rules of kubecarp, so its pods keep the node's address; "
+    "use Cilium's own egress gateway"
+)
 _STRICT_RP_FILTER = Finding(
     EgressReason.NO_REPLIES,
-    "its strict rp_filter would drop the replies that the master passes on, so its pods keep the "
-    "node's address; set net.ipv4.conf.all.rp_filter to 2",
+    f"its strict rp_filter would drop the replies that the master passes on, {REFUSED}; "
+    "set net.ipv4.conf.all.rp_filter to 2",
 )
 
 
@@ -51,7 +57,7 @@ class EgressPart:
     """The ``Part`` of the detour that lets local pods connect from the address of their Service.
 
     It has its own thread, because reading conntrack can take long. While the agent's view has a
-    problem, the rules stay as they are until their lease ends. Removing them would break open
+    problem, the rules stay as they are until their leases end. Removing them would break open
     connections, and the agent or kube-proxy may be back in a moment.
     """
 
@@ -71,11 +77,11 @@ class EgressPart:
         """Recompute the egress plan and wake the thread, if the view has changed for egress."""
         living = (host for host in view.hosts if verdicts.status_of(host.name).is_responsive)
         self._peers = verdicts.probes.in_ring & {one for host in living for one in host.addresses}
-        view = view._replace(frontends=()) if view.egress else View(view.node, problem=view.problem)
+        problem = "" if view.ends_egress else view.problem
+        view = view._replace(frontends=()) if view.egress else View(view.node, problem=problem)
         if view == self._inputs[0]:
             return
-        sizes = {address_length(entry.address) for entry in view.egress}
-        self._inputs = view, {size: plan_egress(view, size) for size in sizes}
+        self._inputs = view, plan_families(view)
         self._worker.wake()
 
     def renew(self) -> None:
@@ -90,7 +96,7 @@ class EgressPart:
         reports = []
         for entry in view.egress:
             size = address_length(entry.address)
-            if one := report(entry, plans[size], self._tables[size].seen):
+            if size in plans and (one := report(entry, plans[size], self._tables[size].seen)):
                 reports.append(one._asdict())
         status: DetourFields = {}
         if reports:
@@ -102,13 +108,20 @@ class EgressPart:
         return status
 
     def close(self, view: View | None) -> None:  # noqa: ARG002
-        """Stop the thread, and remove the rules unless another pod will replace this one."""
+        """Stop the thread, and remove the rules unless another pod will replace this one.
+
+        If the agent has not said which it is, all rules last as long as the translation does.
+        """
         self._worker.stop()
         with contextlib.closing(self._netfilter):
             tables = [table for table in self._tables.values() if table.exists()]
             if tables and not is_replaced(self._folder):
+                is_removed = (self._folder / DEPARTURE_FILE).exists()
                 for table in tables:
-                    table.remove()
+                    if is_removed:
+                        table.remove()
+                    else:
+                        table.shorten_guard()
 
     def _step(self) -> float | None:
         """Reconcile the IPv4 and IPv6 tables, and return the delay until the next step, or None."""
@@ -118,7 +131,9 @@ class EgressPart:
         problems = []
         waits_s = []
         peers = [packed(address) for address in self._peers]
-        for size, table in self._tables.items():
+        # A pod may stop waiting once it is translated, so its other family has to be guarded first.
+        for size in sorted(self._tables, key=lambda one: one in plans and bool(plans[one].owners)):
+            table = self._tables[size]
             try:
                 if size in plans:
                     waits_s.append(table.reconcile(plans[size], view.subnets, peers))
@@ -147,6 +162,9 @@ class _Table:
         self._features = Features(netfilter, size)
         self._proofs: Proofs | None = None
         self._in_kernel = KernelTable(netfilter, self._table)
+        self._guard_only = KernelTable(netfilter, self._table)
+        self._guard_lease = guard_rules.lease(self._table)
+        self._guards = Guards()
         # The pods and virtual IPs that conntrack entries may have, also from earlier rules.
         self._pods: set[bytes] = set()
         self._virtual_ips: set[bytes] = set()
@@ -168,8 +186,13 @@ class _Table:
         self._pods.clear()
         self._virtual_ips.clear()
         self._proofs = None
+        self._guards = Guards()
         self._meter = PortMeter(self._netfilter)
         self.seen = Observations()
+
+    def shorten_guard(self) -> None:
+        lease = self._guard_lease._replace(lasts_s=rules.LEASES[self._size].lasts_s)
+        self._netfilter.commit(lease.grant([self._size]))
 
     def refuse(self, translations: list[Translation], message: str) -> None:
         """Report egress as unsupported on this node for these Services, with ``message``."""
@@ -208,7 +231,11 @@ class _Table:
             for one in plan.translations
             if (shares := self._meter.shares(one, proofs.proven))
         ]
-        self._write(plan, active, is_strict=network.is_strict)
+        decided = {one.translation.service for one in active} | {
+            one.service for one in plan.translations if proofs.failed.issuperset(one.ports)
+        }
+        guards = self._guards.step(plan, network, decided, time.monotonic())
+        self._write(plan, active, guards, is_strict=network.is_strict)
         # Skip the slow scan of conntrack if a block was merely added. That makes no connection
         # outdated, and a busy node should use the block without delay.
         facts = outdating_facts(plan, proofs)
@@ -219,7 +246,12 @@ class _Table:
         findings = {
             one.key: finding
             for one in plan.translations
-            if (finding := _finding(one, misrouted[one.key], ways[one.key], proofs, missing))
+            if (finding := _finding(one, ways[one.key], proofs, missing))
+        }
+        findings |= {
+            one.key: _other_interface(one, misrouted[one.key], network, plan)
+            for one in plan.translations
+            if misrouted[one.key]
         }
         findings |= {
             one.key: _STRICT_RP_FILTER for one in plan.translations if one.address in refused
@@ -247,20 +279,46 @@ class _Table:
                 answers[key[: self._size], port].add(answer)
         return answers
 
-    def _write(self, plan: Plan, active: list[rules.Active], *, is_strict: bool) -> None:
-        """Write the table if it differs from the plan, and otherwise renew its lease."""
+    def _write(
+        self,
+        plan: Plan,
+        active: list[rules.Active],
+        guards: tuple[guard_rules.Guarded, ...],
+        *,
+        is_strict: bool,
+    ) -> None:
+        """Write the table if it differs from the plan, and otherwise renew its leases."""
         rules_only = plan._replace(findings={})
         try:
-            local = rules.Local(active, self._features.copier(), is_strict)
+            local = rules.Local(active, self._features.copier(), is_strict, guards)
             if self._in_kernel.has((rules_only, local)):
-                rules.LEASES[self._size].renew(self._netfilter, [self._size])
+                for lease in (rules.LEASES[self._size], self._guard_lease):
+                    lease.renew(self._netfilter, [self._size])
                 return
             if not self._in_kernel.is_intact():
                 self._facts = None  # Without our rules, pods may have connected from the node.
             self._in_kernel.write((rules_only, local), rules.build(self._size, plan, local))
         except OSError as error:
             needed = Feature.DUP, Feature.FIB, Feature.REJECT
-            raise OSError(self._features.explain(error, *needed)) from error
+            message = self._features.explain(error, *needed)
+            with contextlib.suppress(OSError):
+                if self._write_only_guard(rules_only, guards):
+                    message += "; until then, it drops the connections of its pods"
+            raise OSError(message) from error
+
+    def _write_only_guard(self, plan: Plan, guards: tuple[guard_rules.Guarded, ...]) -> bool:
+        """Write the guard alone unless an earlier translation still works, and return whether so.
+
+        It drops the packets, because the kernel may lack the option to refuse them.
+        """
+        if read_elements(self._netfilter, self._table, rules.LEASES[self._size].name):
+            return False
+        guards = tuple(guard._replace(is_dropped=True) for guard in guards)
+        if self._guard_only.has((plan, guards)):
+            self._guard_lease.renew(self._netfilter, [self._size])
+        else:
+            self._guard_only.write((plan, guards), rules.build_guard(self._size, plan, guards))
+        return True
 
     def _inherit_pods(self) -> None:
         """Remember the pods and virtual IPs in the existing table, to clean up their connections.
@@ -286,9 +344,21 @@ class _Table:
         self._virtual_ips = virtual_ips
 
 
+def _other_interface(
+    translation: Translation, destination: str, network: Network, plan: Plan
+) -> Finding:
+    is_refused = network.exits([destination], min(translation.pods), plan.hosts)
+    effect = "so it refuses those connections" if is_refused else "but to another node"
+    message = (
+        f"its route to {destination} does not lead out through the network of "
+        f"{ip_address(translation.address)}, {effect}; "
+        "change the route, the address or the destinations"
+    )
+    return Finding(EgressReason.OTHER_INTERFACE, message)
+
+
 def _finding(
     translation: Translation,
-    misrouted: str,
     way: Way,
     proofs: Proofs,
     missing: Mapping[Source, list[Answer]],
@@ -298,27 +368,21 @@ def _finding(
     The result is None while the first probes are under way.
     """
     address = ip_address(translation.address)
-    if misrouted:
-        message = (
-            f"its route to {misrouted} does not lead out through the network of {address}; "
-            "change the route, the address or the destinations"
-        )
-        return Finding(EgressReason.OTHER_INTERFACE, message)
     if translation.usable(proofs.proven):
         return Finding(EgressReason.TRANSLATED)
     if not proofs.failed.issuperset(translation.ports):
         return None
     if not way.witnesses:
         message = (
-            f"its router {ip_address(way.router)} does not answer pings from {address}, so its "
-            "pods keep the node's address; let the router accept that source from the node, or "
+            f"its router {ip_address(way.router)} does not answer pings from {address}, "
+            f"{REFUSED}; let the router accept that source from the node, or "
             "give the node an address and a route in that network"
         )
         return Finding(EgressReason.NO_REPLIES, message)
     protocols = ", ".join(answer.name for answer in missing[min(translation.ports)])
     message = (
-        f"its probes from {address} ({protocols}) do not come back, so its pods keep the node's "
-        "address; check that it is on one link with the master and the other nodes, and that no "
+        f"its probes from {address} ({protocols}) do not come back, {REFUSED}; "
+        "check that it is on one link with the master and the other nodes, and that no "
         "switch, firewall or strict rp_filter drops foreign source addresses"
     )
     return Finding(EgressReason.NO_REPLIES, message)

@@ -1,7 +1,8 @@
 """Computes the desired egress state of this node from the cluster view. It does no IO.
 
-That state says which local pods get which source address and ports, and to which node the replies
-for each port are forwarded. This module also builds the node's egress reports.
+That state says which local pods get which source address and ports, which pods must not leave
+without it, and to which node the replies for each port are forwarded. This module also builds the
+node's egress reports.
 """
 
 from collections.abc import Container, Iterable, Mapping
@@ -17,6 +18,8 @@ from carp_common.status.egress_report import EgressReport
 
 _network = lru_cache(8192)(ip_network)
 
+REFUSED = "so it refuses the connections of its pods"
+"""The consequence of a fault, for the message of a node."""
 _FULL_PERCENT = 90
 """The usage from which a node reports that its source ports are exhausted.
 
@@ -74,6 +77,20 @@ class Translation(NamedTuple):
         return kept or working
 
 
+class Guard(NamedTuple):
+    """The local pods of one Service, which may reach ``destinations`` only with its address."""
+
+    service: str
+    pods: frozenset[bytes]
+    destinations: tuple[str, ...]
+    addresses: tuple[bytes, ...]
+    """The addresses of the Service in all families."""
+    may_wait: bool = True
+    """False if the Service has an address only in the other family, so that none is expected."""
+    other_pods: frozenset[bytes] = frozenset()
+    """Pods by their addresses in the other family, since a single-stack Service lists no more."""
+
+
 class PortReport(NamedTuple):
     """The usage of one Service's source ports on this node. ``EGRESS_REPORTS`` has the details."""
 
@@ -107,6 +124,7 @@ class Plan(NamedTuple):
     """The cluster's addresses and networks, other than the InternalIPs. Egress skips them."""
     findings: dict[Egress, Finding]
     """Why some local pods of a Service are not among the ``translations``."""
+    guards: list[Guard]
 
 
 class Observations(NamedTuple):
@@ -121,19 +139,52 @@ class Observations(NamedTuple):
     ports: Mapping[tuple[str, bytes], PortReport] = MappingProxyType({})
 
 
+def plan_families(view: View) -> dict[int, Plan]:
+    """Return the plan of each address family that needs rules, by the length of its addresses."""
+    plans = {size: plan_egress(view, size) for size in {_size(entry) for entry in view.egress}}
+    for entry in view.egress:
+        plan = plans[_size(entry)]
+        is_family_used = plan.own or any("/" in text for text in plan.inside)
+        if entry.has_address or entry.pods or not is_family_used:
+            continue
+        others = (guard for other in plans.values() if other is not plan for guard in other.guards)
+        pods = frozenset(pod for one in others if one.service == entry.service for pod in one.pods)
+        if pods:
+            plan.guards.append(_guard(view, entry, frozenset())._replace(other_pods=pods))
+    with_address = {_size(entry) for entry in view.egress if entry.has_address}
+    return {size: plan for size, plan in plans.items() if plan.guards or size in with_address}
+
+
+def _size(entry: Egress) -> int:
+    return address_length(entry.address)
+
+
+def _guard(view: View, entry: Egress, pods: frozenset[bytes]) -> Guard:
+    addresses = tuple(
+        packed(one.address)
+        for one in view.egress
+        if one.service == entry.service and one.has_address
+    )
+    may_wait = entry.has_address or not addresses
+    return Guard(entry.service, pods, entry.destinations, addresses, may_wait)
+
+
 def plan_egress(view: View, size: int) -> Plan:
     """Compute this node's desired egress state for the addresses of ``size`` bytes (4 or 16)."""
-    entries = [entry for entry in view.egress if address_length(entry.address) == size]
+    entries = [entry for entry in view.egress if _size(entry) == size]
     nodes = {name: packed(address) for name, address in view.node_addresses(size).items()}
     inside = tuple(text for text in (*view.addresses, *view.inside) if address_length(text) == size)
     internal = frozenset(nodes.values())
     hosts = internal.union(packed(text) for text in inside if "/" not in text)
-    plan = Plan(nodes.get(view.node, b""), [], {}, {}, internal, hosts, inside, {})
+    plan = Plan(nodes.get(view.node, b""), [], {}, {}, internal, hosts, inside, {}, [])
     claims: dict[str, Egress] = {}
     for entry in entries:
         _plan_replies(plan, entry, nodes)
-        if entry.pods:
-            _plan_translation(plan, entry, view.node, _claim_pods(plan, entry, claims))
+        if pods := _claim_pods(plan, entry, claims):
+            if entry.destinations:
+                plan.guards.append(_guard(view, entry, pods))
+            if entry.has_address:
+                _plan_translation(plan, entry, view.node, pods)
     return plan
 
 
@@ -184,23 +235,27 @@ def _claim_pods(plan: Plan, entry: Egress, claims: dict[str, Egress]) -> frozens
 
 
 def _plan_translation(plan: Plan, entry: Egress, node: str, pods: frozenset[bytes]) -> None:
-    if not pods:
-        return
     address = packed(entry.address)
     blocks = {_source(address, block): block for block in entry.blocks if block.node == node}
     runs = {source: _longest_free_range(source.block, entry.service_ports) for source in blocks}
     if not plan.own:
-        message = f"it has no InternalIP in the family of {entry.address}; give its kubelet one"
+        message = (
+            f"it has no InternalIP in the family of {entry.address}, {REFUSED}; "
+            "give its kubelet one"
+        )
         plan.findings[entry] = Finding(EgressReason.UNSUPPORTED, message)
     elif not blocks:
-        plan.findings[entry] = Finding(EgressReason.PENDING, "waiting for a block of ports")
+        message = f"it waits for a block of ports, {REFUSED}"
+        plan.findings[entry] = Finding(EgressReason.PENDING, message)
     elif ports := {source: run for source, run in runs.items() if run}:
         draining = frozenset(source for source, block in blocks.items() if block.is_draining)
         plan.translations.append(
             Translation(entry.service, pods, entry.destinations, address, ports, draining)
         )
     else:
-        message = "Services have all ports of its block; give the pods an address of their own"
+        message = (
+            f"Services have all ports of its block, {REFUSED}; give them an address of their own"
+        )
         plan.findings[entry] = Finding(EgressReason.NO_FREE_PORTS, message)
 
 
@@ -224,7 +279,7 @@ def report(entry: Egress, plan: Plan, seen: Observations) -> EgressReport | None
     """
     address = packed(entry.address)
     is_master = address in seen.held
-    if not (entry.pods or is_master):
+    if not (entry.has_address and (entry.pods or is_master)):
         return None
     reason, message = _finding(entry, plan, seen) if entry.pods else ("", "")
     ports = seen.ports.get((entry.service, address), PortReport())

@@ -8,7 +8,7 @@ PATIENCE_S = 10.0
 """How long the probes of a block of source ports may go unanswered before it is no longer used.
 
 This is much longer than a failover, in which a new connection should wait for the next master
-instead of leaving with the wrong address.
+instead of being refused.
 """
 ANSWER_LIFETIME_S = 2.0
 """How long the kernel remembers that a probe has returned."""

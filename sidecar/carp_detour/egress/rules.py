@@ -13,20 +13,20 @@ Three base chains do the work:
   destinations, its packets for the echo port at the dummy address ``FOREIGN`` are reflected, so the
   pod's socket connects to itself.
 
-The other chains send probes, reflect them, and record their answers (``probes.py``).
+The other chains send probes, reflect them, and record their answers (``probes.py``), or
+refuse what is not translated (``guard_rules.py``).
 """
 
 import socket
-import struct
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache, partial
-from ipaddress import ip_network
 from typing import NamedTuple
 
 from carp_common.egress_file import EGRESS_TABLE
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities, segments, ttls
+from carp_detour.egress import guard_rules
 from carp_detour.egress.plan import Plan, Ports, Translation
 from carp_detour.egress.ports import Share
 from carp_detour.egress.probes import Answer
@@ -46,7 +46,6 @@ No rule uses it. It passes that knowledge on to the next process after a restart
 """
 _MAX_ANSWERED = 16_384
 _ECHO_PORT = (7).to_bytes(2)
-_VIRTUAL_MAC_DEVICES = b"carp"
 
 # Offsets in the headers.
 _ECHO_ID_AT = 4
@@ -64,9 +63,6 @@ _NAT_REG_PROTO_MIN = 5
 _NAT_REG_PROTO_MAX = 6
 _NAT_SNAT = 0
 _META_RANDOM = 24
-_RT_DREG = 1
-_RT_KEY = 2
-_RT_NEXT_HOP = {4: 1, 16: 2}
 
 _IS_TCP = ip.is_protocol(socket.IPPROTO_TCP)
 _IS_UDP = ip.is_protocol(socket.IPPROTO_UDP)
@@ -91,6 +87,7 @@ class Local(NamedTuple):
     copier: ip.Copier
     is_strict: bool
     """Whether the device with the InternalIP has a strict ``rp_filter``."""
+    guards: Sequence[guard_rules.Guarded] = ()
 
 
 def build(size: int, plan: Plan, local: Local) -> list[bytes]:
@@ -111,7 +108,7 @@ def build(size: int, plan: Plan, local: Local) -> list[bytes]:
         *_set(table, PROVEN, version.address, {one.translation.address for one in local.active}),
         *_set(table, PODS, version.address, pods),
         *_set(table, "addresses", version.address, addresses),
-        *_select_leaving(table, version, plan),
+        *guard_rules.build(table, version, plan, local.guards),
         *_translate(table, version, local.active),
         *_send_probes(table, version),
         *_record_answers(table, version, is_strict=local.is_strict),
@@ -123,63 +120,38 @@ def build(size: int, plan: Plan, local: Local) -> list[bytes]:
     ]
 
 
+def build_guard(size: int, plan: Plan, guards: Sequence[guard_rules.Guarded]) -> list[bytes]:
+    """Return the messages that write only the guard, for a kernel that refuses the other rules."""
+    table = TABLES[size]
+    rules = guard_rules.build(table, ip.VERSIONS[size], plan, guards)
+    return [*table.remove(), table.create(), *rules]
+
+
 def _set(table: nft.Table, name: str, key: nft.Type, keys: Iterable[bytes]) -> Iterator[bytes]:
     yield table.set(name, key)
     yield table.flush_set(name)
     yield from table.elements(name, list(map(_element, sorted(keys))))
 
 
-def _select_leaving(table: nft.Table, version: ip.Version, plan: Plan) -> Iterator[bytes]:
-    """Build the rules that select the pods' connections to destinations outside the cluster.
-
-    Only those reach the end of the chain ``leaving``, where they are translated.
-    """
-    size = version.address.size
-    yield from _set(table, "inside", version.address, plan.hosts)
+def _translate(table: nft.Table, version: ip.Version, active: Sequence[Active]) -> Iterator[bytes]:
+    """Build the rules that translate the pods' connections, and let them pass the guard."""
     yield table.base_chain("sent", nft.POST_ROUTING, priorities.EGRESS_SNAT, kind="nat")
-    yield table.chain("leaving")
-    is_chosen = version.source() + nft.lookup(PODS) + LEASES[size].holds()
+    yield from map(table.chain, ("leaving", "passing"))
+    is_chosen = version.source() + nft.lookup(PODS) + LEASES[version.address.size].holds()
     for has_ports in (_IS_TCP, _IS_UDP, version.is_icmp(version.echo_request)):
         # nft: meta l4proto tcp ip saddr @pods meta protocol @lease goto leaving
         yield table.rule("sent", has_ports, is_chosen, nft.goto("leaving"))
-    # nft: ip daddr @inside accept
-    yield table.rule("leaving", version.destination(), nft.lookup("inside"), ip.ACCEPT)
-    next_hop = nft.expression(
-        "rt", nft.number(_RT_DREG, nft.REGISTER), nft.number(_RT_KEY, _RT_NEXT_HOP[size])
-    )
-    # nft: rt ip nexthop @inside accept
-    yield table.rule("leaving", next_hop, nft.lookup("inside"), ip.ACCEPT)
-    for network in (text for text in plan.inside if "/" in text):
-        # nft: ip daddr NETWORK accept
-        yield table.rule("leaving", _is_for(version, network), ip.ACCEPT)
-
-
-@lru_cache(1024)
-def _is_for(version: ip.Version, text: str) -> bytes:
-    network = ip_network(text)
-    return ip.is_in(version.destination(), network) if network.prefixlen else b""
-
-
-def _translate(table: nft.Table, version: ip.Version, active: Sequence[Active]) -> Iterator[bytes]:
-    # The master may route a pool's network through the device that has the virtual MAC.
-    by_virtual_mac = nft.match(nft.meta(nft.META_OIFNAME), _VIRTUAL_MAC_DEVICES)
+        # nft: meta l4proto tcp ip saddr @pods meta protocol @lease goto passing
+        yield table.rule("translated", has_ports, is_chosen, nft.goto("passing"))
+    # nft: jump accept-inside
+    yield table.rule("leaving", ip.jump("accept-inside"))
     for number, (translation, devices, shares, _) in enumerate(active, 1):
-        service = f"service-{number}"
-        source = f"source-{number}"
         ports = f"ports-{number}"
-        yield from map(table.chain, (service, source, ports))
-        for pod in sorted(translation.pods):
-            # nft: ip saddr POD jump service-N
-            yield table.rule("leaving", nft.match(version.source(), pod), ip.jump(service))
-        for index in sorted(devices):
-            by_device = nft.match(nft.meta(nft.META_OIF), struct.pack("=I", index))
-            # nft: oif "DEVICE" goto source-N
-            yield table.rule(service, by_device, nft.goto(source))
-        # nft: oifname "carp*" goto source-N
-        yield table.rule(service, by_virtual_mac, nft.goto(source))
-        for network in translation.destinations:
-            # nft: ip daddr NETWORK goto ports-N
-            yield table.rule(source, _is_for(version, network), nft.goto(ports))
+        yield table.chain(ports)
+        traffic = guard_rules.Traffic(translation.pods, devices, translation.destinations)
+        select = partial(guard_rules.select, table, version, traffic)
+        yield from select("leaving", f"service-{number}", nft.goto(ports))
+        yield from select("passing", f"pass-{number}", ip.ACCEPT)
         remaining = sum(share.weight for share in shares)
         for share in shares:
             is_drawn = _has_chance(share.weight / remaining)

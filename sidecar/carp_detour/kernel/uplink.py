@@ -14,11 +14,15 @@ from typing import NamedTuple
 
 from carp_common.detour_view import Subnet
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.kernel.netlink import ACK, DUMP, attributes, request
-from carp_common.kernel.rtnetlink import RTM_GETADDR, RTM_GETLINK, RTM_GETNEIGH
+from carp_common.kernel.netlink import ACK, CREATE, DUMP, attribute, attributes, request
+from carp_common.kernel.routes import next_hop
+from carp_common.kernel.rtnetlink import RTM_GETADDR, RTM_GETLINK, RTM_GETNEIGH, RTM_NEWNEIGH
 
 # linux/rtnetlink.h, linux/if_link.h
 _NDA_DST = 1
+_NDA_LLADDR = 2
+_NTF_USE = 1
+_MAC_BYTES = 6
 _NUD_RESOLVED = 0x2 | 0x4 | 0x8 | 0x10 | 0x80  # reachable, stale, delay, probe and permanent
 _IFA_ADDRESS = 1
 _IFLA_NAME = 3
@@ -31,9 +35,17 @@ _LINK = struct.Struct("=4xi8x")
 _LINK_STATE = struct.Struct("=4xiI4x")  # the device and its flags
 _IFF_UP = 1
 _NEIGHBOR = struct.Struct("=4xiH2x")  # the device and the state
+_NEW_NEIGHBOR = struct.Struct("=B3xi2xBx")  # the family, the device and the flags
 _STRICT_RP_FILTER = 1
 _LINK_LOCAL = Subnet(b"\xfe\x80".ljust(16, b"\0"), 10)
 _TCP_LOOSE = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_loose")
+
+
+class Neighbor(NamedTuple):
+    """A host or a pod on a link of this node."""
+
+    device: int
+    mac: bytes
 
 
 class Uplink(NamedTuple):
@@ -136,10 +148,44 @@ def has_smaller_mtu(uplink: Uplink) -> bool:
 
 def known_neighbors() -> Iterator[tuple[int, bytes]]:
     """Yield the device and the address of each neighbor whose MAC is known. Raises OSError."""
+    return ((neighbor.device, address) for address, neighbor in _neighbors())
+
+
+def find_neighbors(addresses: Iterable[bytes]) -> dict[bytes, Neighbor]:
+    """Return the device and the MAC of each address that is on a link. Raises OSError.
+
+    The kernel asks for the MACs that it lacks. A local pod answers before that request returns.
+    """
+    devices = {}
+    for address in addresses:
+        with contextlib.suppress(OSError):  # It has no route.
+            device, hop = next_hop(address)
+            if hop == address:
+                devices[address] = device
+
+    def known() -> dict[bytes, Neighbor]:
+        return {
+            address: neighbor
+            for address, neighbor in _neighbors()
+            if devices.get(address) == neighbor.device and len(neighbor.mac) == _MAC_BYTES
+        }
+
+    found = known()
+    missing = devices.keys() - found.keys()
+    for address in missing:
+        family = socket.AF_INET if len(address) == 4 else socket.AF_INET6
+        body = _NEW_NEIGHBOR.pack(family, devices[address], _NTF_USE) + attribute(_NDA_DST, address)
+        with contextlib.suppress(OSError):  # Its device has just gone.
+            _query(RTM_NEWNEIGH, ACK | CREATE, body)
+    return known() if missing else found
+
+
+def _neighbors() -> Iterator[tuple[bytes, Neighbor]]:
     for answer in _query(RTM_GETNEIGH, DUMP, bytes(_NEIGHBOR.size)):
         index, state = _NEIGHBOR.unpack_from(answer)
         if state & _NUD_RESOLVED:
-            yield index, _attribute(answer[_NEIGHBOR.size :], _NDA_DST)
+            fields = dict(attributes(answer[_NEIGHBOR.size :]))
+            yield fields.get(_NDA_DST, b""), Neighbor(index, fields.get(_NDA_LLADDR, b""))
 
 
 def _query(kind: int, flags: int, body: bytes) -> list[bytes]:

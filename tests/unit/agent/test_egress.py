@@ -36,6 +36,20 @@ def test_only_pods_that_kubernetes_has_selected_get_the_address_ready_or_not():
     ]
 
 
+@pytest.mark.parametrize(
+    "addresses, destinations, expected",
+    [
+        ((), (), [("0.0.0.0", ("10.244.0.2",)), ("::", ())]),
+        (("10.77.0.100",), (), [("10.77.0.100", ("10.244.0.2",)), ("::", ())]),
+        (("10.77.0.100",), ("0.0.0.0/0",), [("10.77.0.100", ("10.244.0.2",))]),
+    ],
+)
+def test_a_family_without_an_address_has_an_entry_if_it_has_destinations(addresses, destinations, expected):
+    services = {"default/web": granted(*addresses, message=Grant(destinations).encode())}
+    slices = [read_slice_untrusted("a", selected_slice("web", endpoint("10.244.0.2", "a")))]
+    assert [(one.address, one.pods) for one in egress_entries(services, slices)] == expected
+
+
 def test_the_oldest_service_comes_first_and_each_knows_all_ports_at_its_address():
     older = granted("10.77.0.100", created="2026-01-01T00:00:00Z", ports=[{"port": 40000}])
     entries = egress_entries({"default/a": granted("10.77.0.100"), "default/b": older}, [])

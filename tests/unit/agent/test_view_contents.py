@@ -160,7 +160,10 @@ def test_egress_names_the_local_pods_and_everything_inside_the_cluster(site, tmp
     site[OF_USERS].bodies = [{"metadata": {"name": "db"}, "spec": {"addresses": ["10.0.0.60/24"]}}]
     site.set_pods(endpoint(POD, "a"), endpoint(OTHER_POD, "b"))
     view = site.view()
-    assert view.egress == (Egress("default/web", VIP, grant.blocks, (POD,), ("a", "b"), ("0.0.0.0/0",), (80,)),)
+    assert view.egress == (
+        Egress("default/web", VIP, grant.blocks, (POD,), ("a", "b"), ("0.0.0.0/0",), (80,)),
+        Egress("default/web", "::", (), (), (), ("::/0",)),
+    )
     assert view.inside == ("10.0.0.1", "10.0.0.2", "10.0.0.50", "10.0.0.60", "10.244.2.0/24")
     stored = tmp_path / egress_file.EGRESS_FILE
     assert stored.read_bytes() == egress_file.encode(view.egress)

@@ -7,7 +7,7 @@ import pytest
 from carp_common.detour_view import Host, View, decode_untrusted, encode, packed
 from carp_common.egress import Block, Egress
 from carp_detour.egress.outdated import Flow, is_outdated
-from carp_detour.egress.plan import Observations, Ports, plan_egress, report
+from carp_detour.egress.plan import Observations, Ports, plan_egress, plan_families, report
 from carp_detour.egress.ports import Peak, Shares, Usage, has_changed, percent_of, wanted_ports
 from carp_detour.egress.probes import Answer, Way, missing_answers
 from carp_detour.egress.proofs import Proofs
@@ -56,6 +56,15 @@ def test_the_older_service_wins_a_pod_unless_both_have_the_same_address():
     assert [one.pods for one in planned.translations] == [{packed("10.244.0.2")}, {packed("10.244.0.3")}]
     assert "older Service default/web" in report(younger, planned, Observations()).message
     assert not plan(WEB, younger._replace(address=WEB.address)).findings
+
+
+@pytest.mark.parametrize("inside, sizes", [((), {4}), (("fd44::/64",), {4, 16})])
+def test_the_family_that_a_service_lacks_is_guarded_only_in_a_cluster_that_has_it(inside, sizes):
+    lacking = Egress(WEB.service, "::", (), (), (), ("::/0",))
+    on_the_node = WEB._replace(pods=(*WEB.pods, "10.0.0.1"))
+    plans = plan_families(View("a", HOSTS, egress=(on_the_node, lacking), inside=inside))
+    assert plans.keys() == sizes
+    assert not inside or [guard.other_pods for guard in plans[16].guards] == [{packed("10.244.0.2")}]
 
 
 def test_a_node_without_pods_passes_replies_and_reports_only_as_master():

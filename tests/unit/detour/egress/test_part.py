@@ -139,7 +139,7 @@ def test_unchanged_rules_are_renewed_each_second_and_not_written_again(node):
     commits = node.netfilter.commits
     node.renewals.clear()
     node.run(5)
-    assert (node.netfilter.commits, node.renewals) == (commits, [(b"carp-egr", 4)] * 5)
+    assert (node.netfilter.commits, node.renewals) == (commits, [(b"carp-egr", 4), (b"carp-egg", 4)] * 5)
 
 
 def test_a_change_of_other_services_causes_no_step(node):
@@ -346,6 +346,31 @@ def test_the_rules_go_with_a_pod_that_is_not_replaced(node):
     node.show(WEB)
     node.restart(REMOVED)
     assert node.table is None
+
+
+def test_without_a_word_of_the_agent_the_rules_stay_for_ten_minutes(node, monkeypatch):
+    node.show(WEB)
+    monkeypatch.setattr("carp_detour.departure._WAIT_S", 0)
+    transactions = []
+    node.netfilter.refuses = transactions.append
+    node.part.close(None)
+    assert node.translated == {POD}
+    assert [b"guard-lease" in one and (600_000).to_bytes(8) in one for one in transactions] == [True]
+
+
+def test_a_node_whose_proxy_has_become_unsupported_still_follows_the_end_of_egress(node):
+    node.show(WEB)
+    node.show(problem="kube-proxy uses IPVS", ends_egress=True)
+    assert node.table is None
+
+
+def test_a_kernel_without_an_option_gets_the_guard_alone_and_only_once(node):
+    node.netfilter.refuses = lambda transaction: OSError(errno.ENOENT, "no") if b"reject\0" in transaction else None
+    node.show(WEB)
+    commits = node.netfilter.commits
+    node.run(15)
+    assert node.table.chains["guarded"]
+    assert (node.netfilter.commits, "it drops the connections" in node.report["message"]) == (commits, True)
 
 
 def test_a_problem_of_the_view_leaves_the_rules_alone_until_it_ends(node):

@@ -85,6 +85,7 @@ STRUCTURES = {
     "carp_common.kernel.legacy_iptables._INFO": "ipt_getinfo name size",
     "carp_common.kernel.legacy_iptables._ENTRIES": "ipt_get_entries name size",
     "carp_detour.kernel.uplink._ADDRESS": "ifaddrmsg ifa_prefixlen ifa_index",
+    "carp_detour.kernel.uplink._NEW_NEIGHBOR": "ndmsg ndm_family ndm_ifindex ndm_flags",
     "carp_detour.kernel.uplink._LINK": "ifinfomsg ifi_index",
     "carp_common.kernel.server_sockets._REQUEST": "inet_diag_req_v2 sdiag_family sdiag_protocol idiag_states",
     "carp_common.kernel.server_sockets._REPLY": "inet_diag_msg id.idiag_sport id.idiag_src id.idiag_if",
