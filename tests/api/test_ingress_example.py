@@ -3,7 +3,6 @@
 import contextlib
 import re
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -13,6 +12,7 @@ from lab.fakes.endpoint_slices import endpoint, endpoint_slice
 from lab.hosts.namespace import become_root, wait_until
 from lab.kube.control_plane import LOCAL_SERVER, READY_S, ControlPlane
 from lab.kube.pki import kubeconfig
+from lab.kube.plugin import PLUGIN, path_with_kubectl
 from lab.kube.services import SERVICE
 from tools.programs import find, provide_traefik
 
@@ -62,7 +62,7 @@ def test_doctor_names_the_guide_and_succeeds_with_and_without_the_right_to_list_
     ingress_class = {"metadata": {"name": "some"}, "spec": {"controller": "example.com/some"}}
     api.create({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass"} | ingress_class)
     plane.kubectl("create", "serviceaccount", "reader")
-    doctor = [*as_account(plane, "reader", "default"), str(Path(sys.executable).with_name("kubectl-carp")), "doctor"]
+    doctor = [*as_account(plane, "reader", "default"), path_with_kubectl(), PLUGIN, "doctor"]
 
     def output_with_right_to_read(name, resources):
         plane.kubectl("create", "clusterrole", name, "--verb=get,list", f"--resource={resources}")

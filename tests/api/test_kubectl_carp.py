@@ -36,7 +36,7 @@ class Kubectl:
     def _command(self, *argv: str) -> list[str]:
         kubectl = programs.find("kubectl")
         assert kubectl is not None
-        path = os.pathsep.join((str(BIN), os.environ["PATH"]))
+        path = os.pathsep.join((str(BIN), str(kubectl.parent), os.environ["PATH"]))
         environment = [f"PATH={path}", f"HOME={self._plane.directory}", f"KUBECONFIG={self.kubeconfig}"]
         return self._plane.namespace.command(
             ["env", "-u", "KUBERNETES_SERVICE_HOST", *environment, str(kubectl), *argv]
@@ -173,7 +173,8 @@ def test_a_reader_sees_everything_but_nodes(
     code, _, err = kubectl.run("carp", "handover", "web")
     assert code == 1
     assert 'User "system:serviceaccount:default:reader" cannot patch resource "carpgroups"' in err
-    assert err.count("\n") == 1
+    assert err.splitlines()[0] == "using context lab at https://127.0.0.1:6443"
+    assert err.count("\n") == 2
 
 
 # ---- orders ---------------------------------------------------------------------------------------------------

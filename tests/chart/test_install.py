@@ -5,7 +5,6 @@ Nobody runs the pods.
 
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +22,7 @@ from lab.fakes.manifests import carp_group
 from lab.hosts.namespace import wait_until
 from lab.kube.control_plane import ControlPlane
 from lab.kube.kube_client import ApiError, Json, KubeClient
+from lab.kube.plugin import plugin
 from lab.kube.services import carp_pool
 
 pytestmark = pytest.mark.needs("netns", "kubernetes")
@@ -87,10 +87,7 @@ def test_the_plugin_finds_an_installation_whose_image_is_missing(
     waiting = {"name": "sidecar", "image": "kubecarp:missing", "state": {"waiting": {"reason": "ImagePullBackOff"}}}
     api.patch("v1/Pod", "agent", {"status": {"containerStatuses": [waiting]}}, "balancer", subresource="status")
     api.create(carp_pool())
-    plugin = str(Path(sys.executable).with_name("kubectl-carp"))
-    said = " ".join(
-        control_plane.namespace.run(plugin, "status", "--kubeconfig", str(control_plane._local_admin)).split()
-    )
+    said = " ".join(control_plane.namespace.run(*plugin(control_plane._local_admin, "status")).split())
     assert said.startswith("no CarpGroups; pods of kubecarp do not start; pool lan needs attention")
     assert "vip-kubecarp-agent a cannot pull the image kubecarp:missing" in said
 

@@ -15,8 +15,9 @@ from carp_common.output import escape_unencodable, printable
 from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
 
-from .access.session import FAILED, Session, cluster_options
+from .access.session import FAILED, Session, cluster_options, plain_flags
 from .completion import COMPLETE_COMMAND, COMPLETE_VARIABLE, complete
+from .suggestions import with_options
 
 PROGRAM = "kubectl carp"
 # A shell reports a signal as 128 plus its number.
@@ -121,13 +122,13 @@ def carp(context: click.Context) -> None:
 def main(argv: Sequence[str] | None = None, session: Session | None = None) -> int:
     """Run one command, and return its exit code."""
     escape_unencodable(sys.stdout, sys.stderr)
-    words = list(sys.argv[1:] if argv is None else argv)
+    words = plain_flags(sys.argv[1:] if argv is None else argv)
     if words[:1] == [COMPLETE_COMMAND]:
         return complete(carp, words[1:])
     session = session or Session()
     try:
         code = carp.main(
-            argv,
+            words,
             prog_name=PROGRAM,
             complete_var=COMPLETE_VARIABLE,
             standalone_mode=False,
@@ -139,12 +140,13 @@ def main(argv: Sequence[str] | None = None, session: Session | None = None) -> i
         # The message may quote what the user typed, so we escape its control characters.
         output = io.StringIO()
         error.show(output)
-        sys.stderr.write("\n".join(map(printable, output.getvalue().split("\n"))))
+        lines = with_options(output.getvalue(), session).split("\n")
+        sys.stderr.write("\n".join(map(printable, lines)))
         return error.exit_code
     except OperatorError as error:
         is_api_error = hasattr(error, "status")
         exit_code = session.api_exit_code if is_api_error else FAILED
-        code = _fail(error, _error_message(error, session), exit_code)
+        code = _fail(error, with_options(_error_message(error, session), session), exit_code)
         if _is_unreachable(error):
             sys.stderr.write(_UNREACHABLE_HINT)
         return code
@@ -180,7 +182,7 @@ def _error_message(error: OperatorError, session: Session) -> str:
     If the API server is unreachable, the libraries wrap the cause in several layers of text. We
     replace those with the message of the innermost OSError.
     """
-    if not _is_unreachable(error):
+    if not _is_unreachable(error) or hasattr(error.__cause__, "status"):  # kubectl has said why.
         return str(error).replace(".;", ";")
     cause: BaseException | None = error
     detail = ""

@@ -53,7 +53,7 @@ examples:
 @click.command("rotate-key", help=_HELP, short_help="replace the key of a group without a gap")
 @click.argument("group", metavar="GROUP", shell_complete=complete_groups)
 @wait_options(_TIMEOUT_S)
-@cluster_options()
+@cluster_options(services="group")
 @click.pass_obj
 def command(session: Session, group: str, timeout: float, no_wait: bool) -> int:
     """Run ``kubectl carp rotate-key``, and return the exit code."""

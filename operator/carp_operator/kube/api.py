@@ -35,7 +35,6 @@ from carp_operator.api.names import FIELD_MANAGER
 from carp_protocol.errors import ConfigError
 
 from .kubeconfig import load_kubeconfig
-from .overrides import Overrides
 
 _TIMEOUT_S = (5.0, 30.0)
 """The connect timeout and the read timeout of an ordinary request."""
@@ -160,22 +159,15 @@ class Listing:
 class Api:
     """A connection to the API server, with the credentials of one user.
 
-    Inside a pod, and without ``kubeconfig``, ``context`` and ``overrides``, it uses the pod's
-    ServiceAccount. ``quick`` abandons an unresponsive connection within seconds, which suits the
-    operator but not a laptop on a slow network.
+    Inside a pod, and without ``kubeconfig``, it uses the pod's ServiceAccount. ``quick`` abandons
+    an unresponsive connection within seconds, which suits the operator but not a laptop on a slow
+    network.
     """
 
-    def __init__(
-        self,
-        kubeconfig: str | None = None,
-        context: str | None = None,
-        *,
-        quick: bool = False,
-        overrides: Overrides | None = None,
-    ) -> None:
+    def __init__(self, kubeconfig: str | None = None, *, quick: bool = False) -> None:
         configuration = Configuration()
         try:
-            _load_configuration(configuration, kubeconfig, context, overrides or Overrides())
+            self._configure(configuration, kubeconfig)
         except (ConfigError, OSError) as error:
             message = f"no cluster to talk to: {error}; set KUBECONFIG, or run inside a pod"
             raise ApiError(0, "NoConfiguration", message) from error
@@ -193,6 +185,15 @@ class Api:
         """How far the clock of the API server was ahead of ours at its last response."""
         self.certified_hosts: tuple[str, ...] = ()
         """The addresses and DNS names in the server's certificate at the last handshake."""
+
+    def _configure(self, configuration: Configuration, kubeconfig: str | None) -> None:
+        """Use the named kubeconfig, else the pod's ServiceAccount, else the default kubeconfig."""
+        if kubeconfig is None:
+            with contextlib.suppress(ConfigException):
+                load_in_cluster = kubernetes.config.load_incluster_config
+                load_in_cluster(client_configuration=configuration)  # type: ignore[no-untyped-call]
+                return
+        load_kubeconfig(kubeconfig, configuration)
 
     def with_limits(self, *, deadline_s: float, retries: bool) -> "Api":
         """Return a client for the same server and user, with a connection pool of its own.
@@ -533,20 +534,6 @@ def _as_yaml(body: object) -> str:
     return re.sub(
         "[^ -~]", lambda match: f"\\U{ord(match[0]):08x}", json.dumps(body, ensure_ascii=False)
     )
-
-
-def _load_configuration(
-    configuration: Configuration, kubeconfig: str | None, context: str | None, overrides: Overrides
-) -> None:
-    """Use the named kubeconfig, else the pod's ServiceAccount, else the default kubeconfig."""
-    if kubeconfig is None and context is None and not overrides.arguments:
-        try:
-            load_in_cluster = kubernetes.config.load_incluster_config
-            load_in_cluster(client_configuration=configuration)  # type: ignore[no-untyped-call]
-            return
-        except ConfigException:
-            pass
-    load_kubeconfig(kubeconfig, context, configuration, overrides)
 
 
 def make_tls_context(configuration: Configuration) -> ssl.SSLContext:

@@ -3,14 +3,13 @@
 import contextlib
 import json
 import subprocess
-import sys
 import time
-from pathlib import Path
 
 from lab.clusters.real_cluster import READY_S
 from lab.clusters.spread import wait_serving
 from lab.clusters.survival import wait_node_ports
 from lab.hosts.namespace import wait_until
+from lab.kube.plugin import plugin
 from lab.kube.services import SERVICE, addresses_of, carp_pool
 from lab.traffic.connections import NewConnections, OpenConnections, Repeating, open_connection
 from lab.traffic.web_server import ask, wait_served, wait_web_servers, web_server, web_service
@@ -57,8 +56,7 @@ def firewall(node, *chains):
 
 
 def _plugin(cluster, *words):
-    program = Path(sys.executable).with_name("kubectl-carp")
-    return cluster.client.namespace.command(["env", f"KUBECONFIG={cluster.plane.admin}", str(program), *words])
+    return cluster.client.namespace.command(plugin(cluster.plane.admin, *words))
 
 
 def status(cluster):

@@ -2,15 +2,14 @@
 
 import contextlib
 import re
-import sys
 import time
 from ipaddress import ip_address
-from pathlib import Path
 
 from lab.clusters.real_cluster import READY_S
 from lab.hosts.detour import leads_to
 from lab.hosts.namespace import wait_until
 from lab.kube.groups import CARP_NODE
+from lab.kube.plugin import plugin
 from lab.kube.services import SERVICE
 from lab.traffic.web_server import ask, connect, group_of
 
@@ -19,8 +18,7 @@ _NO_ARP = "table arp no-arp { chain input { type filter hook input priority 0; m
 
 
 def kubectl_carp(cluster, *words, check=True):
-    program = Path(sys.executable).with_name("kubectl-carp")
-    argv = ["env", f"KUBECONFIG={cluster.plane.admin}", "sh", "-c", '"$@" 2>&1', "sh", str(program), *words]
+    argv = ["sh", "-c", '"$@" 2>&1', "sh", *plugin(cluster.plane.admin, *words)]
     return cluster.client.namespace.run(*argv, check=check, timeout_s=READY_S)
 
 

@@ -2,11 +2,10 @@
 
 import contextlib
 import json
-import sys
-from pathlib import Path
 
 from lab.hosts.namespace import wait_until
 from lab.kube.kube_client import ApiError
+from lab.kube.plugin import plugin
 
 _ADMISSION = "admissionregistration.k8s.io/v1"
 REASON = "ask the platform team"
@@ -48,8 +47,7 @@ def _is_active(api, name):
 
 def read_status(plane):
     """The JSON document of `kubectl carp status`."""
-    program = str(Path(sys.executable).with_name("kubectl-carp"))
-    return json.loads(plane.namespace.run("env", f"KUBECONFIG={plane._local_admin}", program, "status", "-o", "json"))
+    return json.loads(plane.namespace.run(*plugin(plane._local_admin, "status", "-o", "json")))
 
 
 def wait_told(plane, target, *, fails=True):

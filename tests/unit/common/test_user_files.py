@@ -220,6 +220,16 @@ def test_the_first_kubeconfig_with_a_name_counts(saved):
     assert Api(":".join(paths)).server == "https://192.0.2.1"
 
 
+def test_the_first_current_context_counts(saved):
+    def document(name):
+        contexts = [{"name": name, "context": {"cluster": name}}]
+        clusters = [{"name": name, "cluster": {"server": f"https://{name}.example.org"}}]
+        return yaml.safe_dump({"current-context": name, "contexts": contexts, "clusters": clusters})
+
+    paths = [saved(document(name), name=name) for name in ("staging", "production")]
+    assert Api(":".join(paths)).server == "https://staging.example.org"
+
+
 @pytest.mark.parametrize("opening", ["[", "{a: ", "- ", "? "])
 def test_a_line_that_is_too_deep_is_refused(saved, opening):
     with pytest.raises(ConfigError, match="line 2: is nested more than 100 levels"):

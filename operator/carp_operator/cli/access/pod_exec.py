@@ -4,6 +4,7 @@ import re
 import subprocess
 from collections.abc import Sequence
 
+from . import kubectl
 from .session import Session
 
 _NOISE = re.compile(r"command terminated|[EIW]\d{4} \d\d:\d\d:")
@@ -17,8 +18,9 @@ def run_sidecar(
 
     Raises FileNotFoundError if kubectl is not installed, and subprocess.TimeoutExpired.
     """
+    options = kubectl.arguments(session.pinned_options)
     return subprocess.run(
-        ["kubectl", *session.options, "exec", *target, "--", "carp-sidecar", *arguments],
+        ["kubectl", *options, "exec", *target, "--", "carp-sidecar", *arguments],
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,

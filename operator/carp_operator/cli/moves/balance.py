@@ -73,7 +73,7 @@ class _Step(NamedTuple):
 @click.argument("names", nargs=-1, metavar="[GROUP|POOL...]", shell_complete=complete_groups)
 @click.option("--dry-run", is_flag=True, help="only show what would move")
 @wait_options(TIMEOUT_S)
-@cluster_options()
+@cluster_options(services="names")
 @click.pass_obj
 def command(
     session: Session, dry_run: bool, timeout: float, no_wait: bool, names: tuple[str, ...] = ()

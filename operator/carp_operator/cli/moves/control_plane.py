@@ -68,6 +68,7 @@ class StaticSidecar:
                 continue
             if not groups:
                 return
+            self._session.name_target()
             # We ignore the exit code, because moving the address resets kubectl's own connection.
             process = self._run("handover", next(iter(groups)))
             last_error = error_output(process) or "the address has not moved"

@@ -55,7 +55,7 @@ examples:
     help="all whose address is in no CarpPool, or belongs to a node",
 )
 @wait_options(_TIMEOUT_S)
-@cluster_options()
+@cluster_options(services="services")
 @click.pass_obj
 def command(
     session: Session, services: tuple[str, ...], all_services: bool, timeout: float, no_wait: bool

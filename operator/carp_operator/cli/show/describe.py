@@ -55,7 +55,7 @@ examples:
 @click.command("describe", help=_HELP, short_help="show everything about one group or pool")
 @click.argument("group", metavar="GROUP", shell_complete=complete_groups)
 @output_option("table", "json", "yaml")
-@cluster_options()
+@cluster_options(services="group")
 @click.pass_obj
 def command(session: Session, group: str, output: str) -> int:
     """Run ``kubectl carp describe``, and return the exit code."""

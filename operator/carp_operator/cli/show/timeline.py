@@ -47,7 +47,7 @@ The operator keeps trying for up to a minute if no API server answers.
 )
 @click.argument("group", metavar="GROUP", shell_complete=complete_groups)
 @output_option("table", "html")
-@cluster_options()
+@cluster_options(services="group")
 @click.pass_obj
 def command(session: Session, group: str, output: str) -> int:
     """Run ``kubectl carp timeline``, and return the exit code."""

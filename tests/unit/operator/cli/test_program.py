@@ -109,30 +109,22 @@ def test_the_plugin_prints_its_version() -> None:
 
 
 def test_options_for_the_cluster_stand_before_or_after_the_command(monkeypatch: pytest.MonkeyPatch) -> None:
-    asked: list[tuple[str | None, str | None, str]] = []
+    asked = []
 
     def connect(one: session.Session) -> Cluster:
-        asked.append((one.kubeconfig, one.context, one.namespace))
+        asked.append((sorted(one.options), one.namespace))
         return Cluster(FakeApi(), one.namespace)
 
     monkeypatch.setattr(session.Session, "cluster", property(connect))
     main(["--context", "one", "status", "--operator-namespace", "elsewhere"])
     main(["--context", "one", "status", "--context", "two", "--kubeconfig", "file"])
-    assert asked == [(None, "one", "elsewhere"), ("file", "two", "kubecarp-system")]
+    assert asked == [(["--context=one"], "elsewhere"), (["--context=two", "--kubeconfig=file"], "kubecarp-system")]
 
 
 def test_an_unknown_command_exits_with_2() -> None:
     code, _, err = run(FakeApi(), "stats")
     assert code == 2
     assert "No such command 'stats'" in err
-
-
-@pytest.mark.slow
-def test_a_missing_kubeconfig_is_one_message() -> None:
-    kubeconfig = ROOT / "tests" / "unit" / "operator" / "nowhere"
-    done = program("status", "--kubeconfig", str(kubeconfig))
-    assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1)
-    assert done.stderr.startswith("kubectl carp: no cluster to talk to: ")
 
 
 @pytest.mark.parametrize("name", ["", "/", "web/status", "web?watch=1", "we b", "Web", "../nodes/web"])
@@ -147,22 +139,6 @@ def test_an_invalid_name_never_becomes_part_of_a_url(name: str, monkeypatch: pyt
     for order in (["describe", name], ["handover", name], ["rotate-key", name]):
         assert run(api, *order)[2].startswith(f"kubectl carp: there is no CarpGroup {name}; ")
     assert run(api, "maintenance", name, "on")[2].startswith(f"kubectl carp: there is no node {name}; ")
-
-
-def test_an_unreachable_server_is_one_message(tmp_path: Path) -> None:
-    config = tmp_path / "config"
-    config.write_text(
-        "{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c, user: u}}], "
-        "clusters: [{name: c, cluster: {server: 'http://127.0.0.1:9'}}], users: [{name: u, user: {}}]}"
-    )
-    done = program("status", KUBECONFIG=str(config))
-    assert done.returncode == 1
-    assert done.stderr == (
-        "kubectl carp: the API server http://127.0.0.1:9 cannot be reached: Connection refused\n"
-        "Failover goes on without the API. If kubecarp serves that address, add\n"
-        "`--server https://NODE:6443` with a node's own address, and see\n"
-        "docs/how-to/troubleshooting.md#kubectl-does-not-reach-the-api\n"
-    )
 
 
 def test_an_internal_error_has_a_traceback_only_on_request(monkeypatch: pytest.MonkeyPatch) -> None:

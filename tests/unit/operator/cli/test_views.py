@@ -208,8 +208,8 @@ def test_a_namespace_that_is_called_like_a_kind_comes_first():
     assert json.loads(run(api, "describe", "service/web", "-o", "json")[1])["name"] == "lan-2"
 
 
-def test_the_refusal_of_a_namespace_says_how_to_name_a_service():
-    assert "NAMESPACE/NAME" in run(with_services(), "describe", "shop", "-n", "test")[2]
+def test_a_service_can_be_named_with_a_namespace():
+    assert run(with_services(), "describe", "shop", "-n", "test") == run(with_services(), "describe", "test/shop")
 
 
 @pytest.mark.parametrize(
@@ -526,7 +526,7 @@ def test_doctor_merges_what_the_nodes_found(monkeypatch: pytest.MonkeyPatch) -> 
     in_use, *problems = out.splitlines()
     assert in_use == "VHIDs in use: 1 (VRRP, 192.0.2.1)"
     assert problems == ["node-a and node-b:   Only a and b can reach each other.", "node-c:              alone"]
-    assert all(argv[1:3] == ["--context", "my cluster"] for argv in asked)
+    assert all(argv[1] == "--context=my cluster" for argv in asked)
     assert run(api, "doctor", "192.0.2.10", "node-x")[0] == 1
 
 

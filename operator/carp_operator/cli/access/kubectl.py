@@ -1,0 +1,182 @@
+"""Lets kubectl choose the cluster and the user, and carry the plugin's requests.
+
+kubectl has many rules for merging kubeconfigs, for its options, for credential plugins, proxies and
+pods, and a copy of those rules would differ somewhere. So the plugin has none. It runs
+``kubectl proxy`` on a Unix socket in a private folder, and never sees a credential.
+"""
+
+import atexit
+import json
+import os
+import re
+import select
+import shutil
+import subprocess
+import tempfile
+import threading
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from io import BufferedReader
+from pathlib import Path
+from typing import cast
+
+from carp_common.json_types import Json
+from carp_operator.api.errors import OperatorError
+
+_START_TIMEOUT_S = 30.0
+_POD_TOKEN = Path("/var/run/secrets/kubernetes.io/serviceaccount/token")
+_LOG_LINE = re.compile(rb"(?m)^[EIW]\d{4} \d\d:\d\d:.*\n?")
+_HEALTH_CHECK = {"HTTP2_READ_IDLE_TIMEOUT_SECONDS": "5", "HTTP2_PING_TIMEOUT_SECONDS": "5"}
+"""Makes kubectl drop the connection to a dead API server after 10 s, instead of 45 s."""
+_CLEAN_UP = 'read -r _; kill "$1"; command -p rm -r "$2"'
+"""Waits for the end of its input, which comes however the plugin ends, even with SIGKILL."""
+
+Options = Mapping[str, Sequence[str]]
+"""The values of kubectl's options, by their names without the dashes."""
+
+
+class NoCluster(OperatorError):
+    """It is not certain which cluster kubectl would talk to."""
+
+    status = 0
+
+    def __init__(self, cause: str) -> None:
+        super().__init__(f"no cluster to talk to: {cause}")
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The cluster that kubectl talks to."""
+
+    server: str
+    context: str = ""
+    may_log_in: bool = False
+    """Whether a credential plugin runs before the first request, and may wait for the user."""
+
+    def __str__(self) -> str:
+        return f"context {self.context} at {self.server}" if self.context else self.server
+
+
+def arguments(options: Options) -> list[str]:
+    """Return the options as arguments for kubectl."""
+    return [f"--{name}={value}" for name, values in options.items() for value in values]
+
+
+def is_installed() -> bool:
+    """Whether kubectl is in the PATH."""
+    return shutil.which("kubectl") is not None
+
+
+def require_plain_pod(options: Options) -> None:
+    """Raise NoCluster unless kubectl would certainly use the pod's ServiceAccount.
+
+    That is the only case in which the plugin works without kubectl, as in the operator's pod.
+    """
+    has_kubeconfig = os.environ.get("KUBECONFIG") or os.access(
+        os.path.expanduser("~/.kube/config"),  # noqa: PTH111  Path raises if there is no home
+        os.F_OK,
+    )
+    if options or has_kubeconfig or not _server_of_pod():
+        raise NoCluster("kubectl is not in the PATH, and the plugin connects through it; add it")
+
+
+def find_target(options: Options) -> Target:
+    """Ask kubectl for its merged kubeconfig, which it prints without secrets. Raises NoCluster."""
+    view = _view(arguments({"kubeconfig": options.get("kubeconfig", ())}))
+    chosen = {name: values[-1] for name, values in options.items()}
+    name = chosen.get("context") or view.get("current-context") or ""
+    context = _entry(view, "context", name)
+    cluster = _entry(view, "cluster", chosen.get("cluster") or context.get("cluster", ""))
+    user = _entry(view, "user", chosen.get("user") or context.get("user", ""))
+    if server := chosen.get("server") or cluster.get("server"):
+        if "://" not in server:  # kubectl would use plain HTTP, and its proxy does not start.
+            raise NoCluster(f"the server {server} is not a URL; write https://{server}")
+        return Target(server.rstrip("/"), name, may_log_in="exec" in user)
+    # With a user or further options, kubectl may ignore the pod and try localhost.
+    if not user and options.keys() <= {"kubeconfig"} and (server := _server_of_pod()):
+        return Target(server)
+    if name:
+        raise NoCluster(
+            f"the kubeconfig has no server for the context {name}"
+            + (f" and the cluster {chosen['cluster']}" if "cluster" in chosen else "")
+            + "; see `kubectl config get-contexts`"
+        )
+    raise NoCluster("kubectl has no current context; set KUBECONFIG, or add --context")
+
+
+def _view(options: Sequence[str]) -> Json:
+    try:
+        done = subprocess.run(
+            ["kubectl", *options, "config", "view", "--output=json"],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_START_TIMEOUT_S,
+            check=False,
+        )
+        if done.returncode:
+            raise NoCluster(_message(done.stderr))
+        view: Json = json.loads(done.stdout)
+    except (OSError, ValueError, subprocess.TimeoutExpired) as error:
+        raise NoCluster(f"`kubectl config view` has failed: {error}") from error
+    return view
+
+
+def _entry(view: Json, kind: str, name: str) -> Json:
+    entries = (one[kind] for one in view.get(f"{kind}s") or () if one["name"] == name)
+    return next(entries, {})
+
+
+def _server_of_pod() -> str:
+    host = os.environ.get("KUBERNETES_SERVICE_HOST")
+    port = os.environ.get("KUBERNETES_SERVICE_PORT")
+    if not (host and port and os.access(_POD_TOKEN, os.F_OK)):
+        return ""
+    return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
+
+
+def start_proxy(options: Options) -> str:
+    """Start a proxy that ends with this process, and return its socket. Raises NoCluster."""
+    try:
+        folder = tempfile.mkdtemp(prefix="kubectl-carp-")
+        path = f"{folder}/api"
+        serve = ["proxy", f"--unix-socket={path}", "--append-server-path"]
+        # kubectl keeps our stdin, because a credential plugin may ask the user for a password.
+        proxy = subprocess.Popen(
+            ["kubectl", *arguments(options), *serve],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            env=_HEALTH_CHECK | dict(os.environ),
+        )
+        cleaner = subprocess.Popen(
+            ["/bin/sh", "-c", _CLEAN_UP, "sh", str(proxy.pid), folder],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            start_new_session=True,
+        )
+    except OSError as error:
+        raise NoCluster(f"`kubectl proxy` does not start: {error}") from error
+    atexit.register(_stop, proxy, cleaner)
+    output, errors = cast("tuple[BufferedReader, BufferedReader]", (proxy.stdout, proxy.stderr))
+    if not select.select([output], [], [], _START_TIMEOUT_S)[0]:
+        raise NoCluster(f"`kubectl proxy` has not started within {_START_TIMEOUT_S:g} s")
+    if not output.read1():  # It prints one line when it listens.
+        raise NoCluster(_message(errors.read1()))
+    threading.Thread(target=_relay, args=(os.dup(errors.fileno()),), daemon=True).start()
+    return path
+
+
+def _stop(proxy: "subprocess.Popen[bytes]", cleaner: "subprocess.Popen[bytes]") -> None:
+    with proxy, cleaner:  # Closes the pipes and waits, for the cleaner first.
+        proxy.kill()
+
+
+def _relay(errors: int) -> None:
+    """Show the prompts of a credential plugin, without kubectl's log of failed requests."""
+    while text := os.read(errors, 65536):
+        os.write(2, _LOG_LINE.sub(b"", text))
+
+
+def _message(errors: bytes) -> str:
+    text = _LOG_LINE.sub(b"", errors).decode(errors="replace").removeprefix("error: ")
+    return " ".join(text.split()) or "kubectl has failed without a message"
