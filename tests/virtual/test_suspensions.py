@@ -2,6 +2,7 @@
 
 import pytest
 
+from lab.hosts.sidecar import group
 from virtual.host import CHECK
 from virtual.interruptions import start
 from virtual.overload import start_overloaded
@@ -68,3 +69,29 @@ def test_a_backup_says_how_long_it_leaves_the_address_with_an_overloaded_master(
     world.run(10)
     assert why(a) == "a health check has timed out on one master after another; it resumes in 10 s"
     assert world.until(lambda: world.masters() == "a", 20) == pytest.approx(10, abs=1.5)
+
+
+@pytest.mark.parametrize(
+    "before, after, master",
+    [
+        ((True, 10), (True, 5), "a"),
+        ((False, 10), (True, 10), "a"),
+        ((True, 10), (True, 10), "b"),
+        ((True, 10), (True, 15), "b"),
+        ((False, 10), (False, 5), "b"),
+    ],
+)
+def test_a_higher_priority_or_newly_enabled_preemption_ends_the_suspension_of_a_handover(world, before, after, master):
+    def settings(enabled, advskew):
+        return group(advskew=advskew, preemption={"enabled": enabled, "delay": "5s"})
+
+    a, b = world.add_hosts(2)
+    world.start_in_order(a.configure(settings(*before)), b.configure(settings(False, 20)))
+    world.run(10)
+    a.request("handover")
+    world.run(10)
+    a.reload(settings(*after))
+    world.run(4)
+    assert world.masters() == "b"
+    world.run(10)
+    assert world.masters() == master
