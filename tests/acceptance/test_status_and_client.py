@@ -45,7 +45,11 @@ class User:
     def look(self):
         """The Services that have been silent for 10 s, and the status, which has to name each with its group."""
         began = time.monotonic()
-        status = json.loads(kubectl_carp(self.cluster, "status", "-o", "json"))
+        text = kubectl_carp(self.cluster, "status", "-o", "json")
+        if "ScaledToZero" in text:  # It fails only the check of the Services themselves.
+            assert self.api.get("apps/v1/Deployment", "web", "default")["spec"]["replicas"] == 0
+            text = kubectl_carp(self.cluster, "status", *POLICIES, "-o", "json")
+        status = json.loads(text)
         for name, address in self.addresses.items():
             if any(ask(self.cluster, address) for _ in range(3)):
                 self.answered_at[name] = time.monotonic()

@@ -14,6 +14,10 @@ from carp_protocol.settings.caveats import MORE_THAN_A_HOST, draining_caveat
 from carp_protocol.settings.config import HttpGet, Ping, SidecarConfig, TcpSocket
 from carp_protocol.settings.kinds import Usage
 
+NO_PREFERRED_NODE = (
+    "`preferredNodes` matches no node of the group; correct it, or label a node "
+    "(`kubectl get nodes --show-labels`)"
+)
 _NAMED_NODES = 5
 
 
@@ -29,7 +33,8 @@ def spec_warnings(
     """
     if nodes is not None:
         yield from _check_priorities(group, nodes)
-        yield from _check_preferred_nodes(group, nodes.values())
+        if prefers_no_node(group, nodes.values()):
+            yield NO_PREFERRED_NODE
     yield from _check_hosts(group)
     if caveat := draining_caveat(group.config):
         yield f"`drainFor` {caveat.message}; {caveat.advice}"
@@ -66,14 +71,11 @@ def _check_priorities(group: CarpGroup, nodes: Container[str]) -> Iterator[str]:
         yield f"`priorities` lists unknown nodes: {names}{rest}"
 
 
-def _check_preferred_nodes(group: CarpGroup, nodes: Iterable[Node]) -> Iterator[str]:
+def prefers_no_node(group: CarpGroup, nodes: Iterable[Node]) -> bool:
+    """Return whether the group has ``preferredNodes``, and none of its nodes matches them."""
     selected = (node.labels for node in nodes if group.node_selector.matches(node.labels))
     matches = (one.matches(labels) for labels in selected for one in group.preferred_nodes)
-    if group.preferred_nodes and not any(matches):
-        yield (
-            "`preferredNodes` matches no node of the group; correct it, or label a node "
-            "(`kubectl get nodes --show-labels`)"
-        )
+    return bool(group.preferred_nodes) and not any(matches)
 
 
 def _check_hosts(group: CarpGroup) -> Iterator[str]:

@@ -20,6 +20,11 @@ def deployments(namespace: str = "") -> str:
     return f"{_apps(namespace)}/deployments"
 
 
+def stateful_sets(namespace: str) -> str:
+    """The StatefulSets of a namespace."""
+    return f"{_apps(namespace)}/statefulsets"
+
+
 def _apps(namespace: str) -> str:
     return f"/apis/apps/v1/namespaces/{namespace}" if namespace else "/apis/apps/v1"
 

@@ -278,7 +278,10 @@ def warning_findings(
             yield name, _warning_finding(warning, origin.code, of_groups, addresses)
         shown = {origin.text or warning.message for warning, origin in affected}
         for logged in carp_node.logged_warnings:
-            is_recent = now - (parse_time(logged.time) or 0.0) < recent_s
+            logged_at = parse_time(logged.time) or 0.0
+            # An older warning is about a deleted group of the same name.
+            created = parse_time(by_name[logged.group].created) if logged.group in by_name else None
+            is_recent = now - logged_at < recent_s and logged_at >= (created or 0.0)
             is_selected = not (groups and logged.group) or logged.group in groups
             if is_recent and is_selected and logged.message not in shown:
                 about = f" about {logged.group}" if logged.group else ""

@@ -19,6 +19,8 @@ from carp_operator.cli.text import listed
 
 from .findings import Finding, Kind, Level, ObjectRef
 
+_HARMLESS_POOL_REASONS = (PoolReason.REVERSED, PoolReason.NO_PREFERRED_NODE)
+"""These are only notes, because the pool works."""
 _HARMLESS_SPREAD_REASONS = (
     SpreadReason.PENDING,
     SpreadReason.ONE_NODE,
@@ -107,6 +109,5 @@ def findings_of_pool(pool: CarpPool) -> Iterable[Finding]:
         )
     for condition in conditions:
         if condition["type"] == ConditionType.READY and condition["reason"] != PoolReason.SERVING:
-            # A reversed range works, and earlier releases accepted it, so it is only a note.
-            level = Level.NOTE if condition["reason"] == PoolReason.REVERSED else Level.LOOK
+            level = Level.NOTE if condition["reason"] in _HARMLESS_POOL_REASONS else Level.LOOK
             yield Finding(level, str(condition["reason"]), str(condition["message"]))

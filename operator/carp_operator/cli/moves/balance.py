@@ -16,7 +16,7 @@ from carp_operator.cli.access.session import DONE, Session, cluster_options, wai
 from carp_operator.cli.arguments import complete_groups
 from carp_operator.cli.health.group_findings import exclude_dead_members
 from carp_operator.cli.lookup import GROUP_HELP, UnknownName, find_pool, groups_for
-from carp_operator.cli.model.preference import candidates, is_movable, preferred_to
+from carp_operator.cli.model.preference import candidates, destinations, preferred_to
 from carp_operator.cli.model.snapshot import GroupSnapshot
 from carp_operator.cli.show.views import addresses
 from carp_operator.cli.terminal import Screen, compact_table
@@ -33,7 +33,7 @@ Groups move by handovers until no node is master of two groups more than another
 Groups with `preemption` stay, because they return to their best member anyway, and so do groups in
 Compatible mode. Groups with the same `syncGroup` move together, if that improves the balance.
 A group with `preferredNodes` returns to the most preferred nodes that can serve it, and is balanced
-only among those.
+only among those. It returns even if it has `preemption`, which a handover suspends.
 
 Without arguments, any group can move, also one that has the address of the API. If you name groups
 or CarpPools, only those move, together with their sync groups.
@@ -140,11 +140,11 @@ def plan_moves(groups: Iterable[GroupSnapshot], only: Collection[str] | None = N
     units = {
         unit[0].name: unit
         for unit in _units(groups)
-        if is_movable(unit) and (only is None or any(group.name in only for group in unit))
+        if only is None or any(group.name in only for group in unit)
     }
     masters = {name: unit[0].master for name, unit in units.items()}
     load = Counter(group.master for group in groups)
-    targets = {name: set.intersection(*map(candidates, unit)) for name, unit in units.items()}
+    targets = {name: destinations(unit) for name, unit in units.items()}
     while steps := _useful_steps(units, targets, masters, load):
         step = max(steps)
         size = len(units[step.unit])
@@ -190,8 +190,8 @@ def _why_stuck(group: GroupSnapshot, targets: set[str]) -> str:
     is_on_fallback = bool(preferred_to(group, group.master))
     if is_on_fallback and targets.isdisjoint(candidates(group)):
         return "no preferred member can take it now"
-    if group.preempts:
-        return "it is left to preemption" if is_on_fallback else "preemption would move it back"
+    if group.preempts and not is_on_fallback:
+        return "preemption would move it back"
     if group.mode is not Mode.STRICT:
         return "Compatible mode cannot choose a successor"
     if targets.isdisjoint(candidates(group)):

@@ -348,3 +348,12 @@ def test_a_group_that_starts_in_a_young_pod_says_nothing_of_a_replacement(reason
         WELL,
         "web NOTE Updating: it is still starting on node-b",
     ]
+
+
+def test_a_new_group_does_not_show_what_was_logged_about_a_deleted_one_of_the_same_name():
+    new = web()
+    new["metadata"]["creationTimestamp"] = ago(30)
+    logged = [{"program": "sidecar", "message": "why", "time": ago(age_s), "group": "web"} for age_s in (31, 30)]
+    assert said(new, reporting(loggedWarnings=logged))[1:] == [
+        "node-a NOTE Logged: 30s ago, its sidecar logged about web: why"
+    ]

@@ -171,3 +171,20 @@ def test_the_headline_without_groups_names_pools_and_operator():
     assert text.startswith("no CarpGroups; the operator is silent; pool lan needs attention")
     assert "pool lan the operator has not looked at it yet" in text
     assert "create a CarpGroup" not in text, "a user who has a pool has begun"
+
+
+@pytest.mark.parametrize("holder", ["", "kubecarp-operator-6d4b75cb6d-x7k2p_1_0a1b2c3d"])
+@pytest.mark.parametrize("left", ["groups", "empty workloads", "nothing"])
+def test_the_check_fails_as_soon_as_no_pod_is_left_although_the_lease_is_fresh(holder, left):
+    fresh = lease(silent_s=1)
+    fresh["spec"]["holderIdentity"] = holder
+    api = FakeApi(*map(node, NODES), fresh)
+    if left != "nothing":
+        api.put(group("web", *members()))
+    if left == "empty workloads":
+        api.put(workload("Deployment", "operator", wanted=0, made=0, ready=0))
+        api.put(workload("DaemonSet", "agent", wanted=0, made=0, ready=0))
+    code, text = said(api, "status", "--check")
+    assert (code, "all is well" in text) == (1, False)
+    api.put(workload("Deployment", "operator", wanted=1, made=1, ready=1))
+    assert said(api, "status", "--check")[0] == 0

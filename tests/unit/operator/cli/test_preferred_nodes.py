@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from unit.operator.cli.faults import Scene
 from unit.operator.cli.samples import healthy
 from unit.operator.fake_cluster import FakeApi, group, members, node, run, service
 
@@ -49,9 +50,13 @@ def test_balance_puts_an_explicit_priority_first():
     assert targets(preferring("web", "node-a", spec, node_b=FIRST)) == ["node-c"]
 
 
-def test_balance_leaves_the_return_to_preemption():
-    body = preferring("web", "node-a", {"preemption": {"enabled": True}}, node_b=FIRST)
-    assert run(FakeApi(body), "balance")[1].endswith("web: it is left to preemption\n")
+def test_balance_returns_a_group_whose_preemption_is_suspended_to_the_member_that_would_preempt():
+    spec = {"preemption": {"enabled": True}}
+    changes = {"node_b": FIRST, "node_c": FIRST}
+    groups = [preferring(f"g{number}", "node-a", spec, **changes) for number in range(2)]
+    assert targets(*groups) == ["node-b", "node-b"]
+    groups = [preferring(f"g{number}", "node-b", spec, **changes) for number in range(2)]
+    assert run(FakeApi(*groups), "balance")[1].endswith("preemption would move it back\n")
 
 
 def test_describe_shows_the_selectors_and_the_preferred_members():
@@ -104,7 +109,7 @@ def test_an_address_away_from_its_preferred_node_gets_a_note():
         ({}, {"node_b": FIRST}, "balance web"),
         ({"authentication": {"mode": "Compatible"}}, {"node_b": FIRST}, "handover web"),
         ({"authentication": {"mode": "Compatible"}}, {"node_c": FIRST}, ""),
-        ({"preemption": {"enabled": True}}, {"node_b": FIRST}, ""),
+        ({"preemption": {"enabled": True}}, {"node_b": FIRST}, "balance web"),
         ({}, {"node_a": FIRST, "node_b": FIRST}, ""),
         ({}, {"node_b": FIRST | {"fitness": "Failing"}}, ""),
         ({}, {}, ""),
@@ -164,3 +169,17 @@ def test_balance_explains_only_what_is_named():
     assert run(api, "balance", "lan") == (0, "no group has a master, so nothing can move\n", "")
     assert run(api, "balance", "wbe") == (1, "", "kubectl carp: there is no CarpGroup wbe; did you mean web?\n")
     assert not api.written
+
+
+def test_a_preference_that_no_node_matches_is_a_note():
+    api = healthy(preferring("web", "node-a"))
+    assert run(api, "status", "--check")[0] == 0
+    assert "`preferredNodes` matches no node" in words(api, "status")
+    assert "matches no node" not in words(healthy(preferring("web", "node-a", node_a=FIRST)), "status")
+
+    scene = Scene()
+    scene.pool("lan", "10.77.0.200", group={"preferredNodes": [FAST]})
+    scene.wait()
+    assert run(scene.api(), "status", "--check")[0] == 0
+    text = words(scene.api(), "status")
+    assert ("pool lan needs attention" in text, text.count("preferredNodes` matches no node")) == (True, 1)

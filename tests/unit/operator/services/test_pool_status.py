@@ -1,5 +1,7 @@
 """A pool promises no address that it cannot give."""
 
+import copy
+
 from carp_operator.controller.cache import Kind
 from lab.fakes.service_world import ServiceWorld
 
@@ -29,3 +31,18 @@ def test_a_pool_of_the_addresses_of_nodes_is_not_ready():
     assert "10.77.0.1 is an address of node" in world.said("web")[1]
     assert status_with(world, "10.77.0.1-4")["conditions"][0]["status"] == "True"
     assert world.addresses("web") == ["10.77.0.4"]
+
+
+def test_a_pool_says_while_its_preferred_nodes_match_no_node():
+    def ready():
+        world.rest()
+        condition = world.objects[Kind.POOL]["lan"]["status"]["conditions"][0]
+        return condition["status"], condition["reason"]
+
+    world = ServiceWorld()
+    world.pool("lan", "10.77.0.70-79", group={"preferredNodes": [{"matchLabels": {"uplink": "fast"}}]})
+    assert ready() == ("True", "NoPreferredNode")
+    node = copy.deepcopy(world.objects[Kind.NODE]["a"])
+    node["metadata"]["labels"] = {"uplink": "fast"}
+    world.put(Kind.NODE, node)
+    assert ready() == ("True", "Serving")

@@ -1,0 +1,63 @@
+"""Tells a Service that is scaled to zero from one whose pods are missing by mistake. No IO.
+
+Neither has endpoints, so only the workloads show the difference. A Service whose selector matches
+no workload, or whose workloads the user may not read, is not scaled to zero.
+"""
+
+from collections.abc import Collection, Iterable
+
+from carp_common.json_types import Json
+from carp_common.status.group_report import MAX_OUTAGES
+from carp_operator.api.outages import read_outages
+from carp_operator.api.reasons import Reason
+from carp_operator.api.service import Service
+
+from .snapshot import GroupSnapshot, Snapshot
+
+
+def without_pods(groups: Iterable[GroupSnapshot], services: Collection[Service]) -> list[Service]:
+    """Return the Services for which one of the groups reports that a pod is missing."""
+    keys: set[str] = set()
+    addresses: set[str] = set()
+    for group in groups:
+        for outage in read_outages(group.status):
+            keys.add(outage.service)
+            if outage.reason == Reason.NO_LOCAL_POD:
+                addresses.update(group.addresses)
+    return [one for one in services if one.key in keys or addresses & set(map(str, one.addresses))]
+
+
+def wants_no_pod(service: Service, workloads: Iterable[Json]) -> bool:
+    """Return whether the Service selects the pods of some workloads, and all have no replicas."""
+    replicas = [
+        body["spec"].get("replicas")
+        for body in workloads
+        if service.selector and service.selector.items() <= _pod_labels(body).items()
+    ]
+    return set(replicas) == {0}
+
+
+def _pod_labels(workload: Json) -> Json:
+    return ((workload["spec"].get("template") or {}).get("metadata") or {}).get("labels") or {}
+
+
+def has_pod(pods: Iterable[Json]) -> bool:
+    """Return whether one of the pods should be ready: it has not ended, and is not deleted."""
+    return any(
+        not pod["metadata"].get("deletionTimestamp")
+        and (pod.get("status") or {}).get("phase") not in {"Succeeded", "Failed"}
+        for pod in pods
+    )
+
+
+def explaining_services(group: GroupSnapshot, snapshot: Snapshot) -> list[str]:
+    """Return the Services that are scaled to zero, if they explain all outages of the group."""
+    outages = read_outages(group.status)
+    reasons = {outage.reason for outage in outages}
+    # A full list may have left out other outages.
+    if not reasons <= {Reason.NO_READY_POD, Reason.NO_LOCAL_POD} or len(outages) >= MAX_OUTAGES:
+        return []
+    keys = {outage.service for outage in outages if outage.service}
+    if Reason.NO_LOCAL_POD in reasons:
+        keys.update(*snapshot.services_of(group).values())
+    return sorted(keys) if keys <= snapshot.scaled_to_zero else []
