@@ -118,6 +118,7 @@ class StubAgents:
             groups = [self._group(name, entry) for entry in spec.get("groups") or ()]
             status = {
                 "observedGeneration": generation,
+                "rollCall": spec.get("rollCall", 0),
                 "agent": {"version": "0.1.0", "publicKey": PUBLIC_KEY},
                 "sidecar": {"running": True},
                 "interfaces": list(self._interfaces[name]),
