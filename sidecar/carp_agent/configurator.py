@@ -27,6 +27,7 @@ from carp_agent.document import (
 )
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sealed_keys import KeyChain
+from carp_common.atomic_files import draft_of
 from carp_common.status.sidecar import ConfigStatus
 from carp_common.times import read_time
 from carp_protocol.errors import group_place
@@ -61,7 +62,15 @@ class Configurator:
         self._settings = settings
         self._path = path
         self._control_socket = control_socket
-        self.key_chain = KeyChain(Path(path).with_name("private.key"))
+        self._private_key = Path(path).with_name("private.key")
+        self.key_chain = KeyChain(self._private_key)
+
+    def erase(self) -> None:
+        """Delete the configuration and the private key from the node. Raises OSError."""
+        for path in (Path(self._path), self._private_key):
+            path.unlink(missing_ok=True)
+            draft_of(path).unlink(missing_ok=True)
+        files.sync_folder(self._path)
 
     def apply(self, node: CarpNode | None, running: ConfigStatus | None) -> Outcome:
         """Make one attempt to have the sidecar run ``node``, or no groups if ``node`` is None.

@@ -5,6 +5,10 @@ pod, so that connections survive. When kubecarp is uninstalled, they must clean 
 looks the same in both cases, and only the agent can ask the API server. So the agent checks whether
 its DaemonSet still exists, and writes the answer, which we call the report, into a "departure file"
 in each container's directory.
+
+The report "removed" costs little if it is wrong, because the next pod starts from the files on the
+node. The agent deletes these files, which contain keys, only on the stronger evidence of
+``is_uninstalled``.
 """
 
 import contextlib
@@ -15,6 +19,7 @@ from http import HTTPStatus
 
 from carp_agent import files
 from carp_agent.errors import ApiError
+from carp_agent.kube.api_probe import PROBE_URL
 from carp_agent.kube.kubeapi import Connection
 from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
 from carp_common.logs import Log
@@ -50,6 +55,7 @@ class Departure:
         self._log = log
         self._sidecar_folder = sidecar_folder
         self._is_removed = self._loses_detour = self._has_announced = False
+        self._is_uninstalled = False
 
     def withdraw(self) -> None:
         """Remove the files that an earlier agent container of this pod wrote when it stopped."""
@@ -89,6 +95,15 @@ class Departure:
         )
         self._write(self._sidecar_folder, REMOVED if self._is_removed else REPLACED)
 
+    def is_uninstalled(self) -> bool:
+        """Return whether kubecarp has left this node for good. Call it last, after ``report()``.
+
+        A pod that is deleted by force loses its token as in an uninstallation. But the kubelet
+        soon kills that pod, or starts the next one, whose agent withdraws the report.
+        """
+        report = files.read(f"{self._sidecar_folder}/{DEPARTURE_FILE}")
+        return self._is_uninstalled and report == REMOVED
+
     def _write(self, folder: str, report: bytes) -> None:
         if not folder:
             return
@@ -103,17 +118,32 @@ class Departure:
 
     def _check_daemon_set(self, was_cut_off: bool) -> None:
         namespace, _, name = self._daemon_set.partition("/")
+        status, response = self._get(f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}")
+        if status in _REFUSED:
+            self._is_removed = not was_cut_off
+            self._is_uninstalled = self._is_removed and self._has_lost_all_rights()
+        else:
+            self._is_removed = status == HTTPStatus.NOT_FOUND or _is_deleted_untrusted(response)
+            self._is_uninstalled = self._is_removed
+            self._loses_detour = _lacks_detour_untrusted(response)
+
+    def _has_lost_all_rights(self) -> bool:
+        """Return whether the agent's role or its ServiceAccount has been deleted.
+
+        After a rollback, the agent may still read CarpNodes. An API server that has not loaded
+        the roles yet refuses everything too, but is not ready.
+        """
+        if self._get(PROBE_URL)[0] not in _REFUSED:
+            return False
+        return self._get("/readyz")[0] in (HTTPStatus.OK, HTTPStatus.UNAUTHORIZED)
+
+    def _get(self, path: str) -> tuple[int, bytes]:
+        """Return the status of the response, which is 0 without one, and the body of a success."""
         try:
             with contextlib.closing(self._connect()) as connection:
-                response = connection.request(
-                    "GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{name}"
-                )
+                return HTTPStatus.OK, connection.request("GET", path)
         except ApiError as error:
-            is_newly_refused = error.status in _REFUSED and not was_cut_off
-            self._is_removed = error.status == HTTPStatus.NOT_FOUND or is_newly_refused
-        else:
-            self._is_removed = _is_deleted_untrusted(response)
-            self._loses_detour = _lacks_detour_untrusted(response)
+            return error.status, b""
 
 
 def _is_deleted_untrusted(response: bytes) -> bool:

@@ -1,8 +1,8 @@
 """Decides when the agent applies which version of the CarpNode to the sidecar.
 
 If the API server reports for some time (30 s by default) that the CarpNode does not exist, all
-groups stop. If the API server does not respond, nothing changes. This module does no IO, and the
-caller passes in the time.
+groups stop. If that is its first answer, they stop at once. If the API server does not respond,
+nothing changes. This module does no IO, and the caller passes in the time.
 """
 
 import math
@@ -53,7 +53,8 @@ class Rollout:
 
     def __init__(self, gone_after_s: float) -> None:
         self._gone_after_s = gone_after_s
-        self._missing_since: float | None = None
+        self._stop_at = math.inf
+        """When all groups stop because the CarpNode is missing."""
         self._attempted: Target | None = None
         self._applied: Target | None = None
         self._retry = RetryTimer(*_RETRY_S)
@@ -82,7 +83,7 @@ class Rollout:
             # After etcd is restored from a backup, a generation may recur with another spec.
             self._attempted = self._applied = None
         self.node = node
-        self._missing_since = None
+        self._stop_at = math.inf
         # A newly started agent assumes that the sidecar runs a version of this object.
         if self._running_uid is None:
             self._running_uid = node.uid
@@ -90,21 +91,23 @@ class Rollout:
     def missing(self, now: float) -> None:
         """Record that the API server reports the CarpNode as nonexistent."""
         self.node = None
-        self._running_uid = self._running_uid or ""
-        if self._missing_since is None:
-            self._missing_since = now
+        if self._running_uid is None:
+            # This agent has never seen a CarpNode. If the sidecar has groups, they come from a
+            # file that an earlier installation has left, and nobody will restore them.
+            self._running_uid = ""
+            self._stop_at = now
+        self._stop_at = min(self._stop_at, now + self._gone_after_s)
 
     @property
     def is_missing(self) -> bool:
         """Whether the API server has last reported that the CarpNode does not exist."""
-        return self._missing_since is not None
+        return self._stop_at < math.inf
 
     def wanted(self, now: float) -> Version | None:
         """Return the version that should run, or None if the sidecar should keep what it has."""
         if self.node:
             return self.node.version
-        gone = self._missing_since is not None and now - self._missing_since >= self._gone_after_s
-        return _NO_GROUPS if gone else None
+        return _NO_GROUPS if now >= self._stop_at else None
 
     def begin(self, started: str, now: float) -> bool:
         """Return whether to apply the configuration now.
@@ -148,9 +151,7 @@ class Rollout:
         """Return the time at which ``begin()`` may change its answer without any new input."""
         if self._attempted != self._applied and self._due > now:
             return self._due
-        if self._missing_since is not None and now < self._missing_since + self._gone_after_s:
-            return self._missing_since + self._gone_after_s
-        return math.inf
+        return self._stop_at if now < self._stop_at else math.inf
 
     @property
     def _due(self) -> float:

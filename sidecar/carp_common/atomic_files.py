@@ -28,7 +28,7 @@ def replace_file(
     if own_draft is None:
         # Another user may have put a symlink at the temporary path, so we write only to a file that
         # we have just created.
-        temporary = path.with_name(f".{path.name}.new")
+        temporary = draft_of(path)
         temporary.unlink(missing_ok=True)
         flags = os.O_EXCL
     else:
@@ -50,6 +50,11 @@ def replace_file(
         with contextlib.suppress(OSError):
             temporary.unlink()
         raise
+
+
+def draft_of(path: Path) -> Path:
+    """Return the temporary file of ``replace_file``, which a crash may leave behind."""
+    return path.with_name(f".{path.name}.new")
 
 
 def sync_folder(folder: Path) -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from lab.clusters.alarms import no_alarms
+from lab.clusters.node import files_with_keys
 from lab.clusters.real_cluster import CHART, NAMESPACE, RELEASE, VIP, RealCluster
 from lab.clusters.survival import wait_detours
 from lab.fakes.manifests import carp_group
@@ -106,6 +107,7 @@ def test_uninstalling_leaves_nothing_behind(installed: RealCluster) -> None:
         installed.api.delete("apiextensions.k8s.io/v1/CustomResourceDefinition", crd)
         installed.api.wait_gone("apiextensions.k8s.io/v1/CustomResourceDefinition", crd)
     wait_until(lambda: not _left(installed), 60, "nothing of kubecarp is in the API", 0.2)
+    assert [path for node in installed.nodes.values() for path in files_with_keys(node)] == []
 
 
 def _left(cluster: RealCluster) -> list[str]:

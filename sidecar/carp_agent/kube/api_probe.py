@@ -19,7 +19,7 @@ PERIOD_S = 5.0
 _RETRY_S = 1.0
 _MAX_RETRY_AFTER_S = 7.0
 """With a longer pause, a backup could notice a common outage after its master has stepped back."""
-_URL = f"{PATH}?fieldSelector=metadata.name%3Dkubecarp-probe"
+PROBE_URL = f"{PATH}?fieldSelector=metadata.name%3Dkubecarp-probe"
 """An empty list. It needs the credentials, the permission and etcd, but reads no object."""
 _ANSWERS = (HTTPStatus.NOT_FOUND, HTTPStatus.TOO_MANY_REQUESTS)
 """These errors come only from a server that has accepted the credentials."""
@@ -50,7 +50,7 @@ class ApiProbe:
         """Send one probe, and return the pause that should follow."""
         began = time.monotonic()
         try:
-            self._connection.request("GET", _URL)
+            self._connection.request("GET", PROBE_URL)
         except ApiError as error:
             postponed_s = min(error.retry_after_s, _MAX_RETRY_AFTER_S)
             if error.status in _ANSWERS:

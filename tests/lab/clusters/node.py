@@ -335,3 +335,9 @@ class Node:
             if task == wanted and state == "RUNNING":
                 return int(pid)
         return None
+
+
+def files_with_keys(node):
+    """Return the files of kubecarp on the node that are a key or contain one."""
+    script = """find /var/lib/kubecarp -name '*.key*'; grep -rl '"key"' /var/lib/kubecarp"""
+    return node.run("sh", "-c", script, check=False).split()

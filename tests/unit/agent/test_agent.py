@@ -390,16 +390,52 @@ def test_an_outage_is_never_taken_for_a_deletion(world: World) -> None:
     assert len(world.document["group"]) == 1
 
 
-def test_a_node_without_an_object_runs_nothing(world: World) -> None:
+def test_a_node_without_an_object_stops_what_an_earlier_installation_left_at_once(world: World) -> None:
     world.sidecar.config.write_text(
         json.dumps({"generation": 4, "group": [{"name": "old", "version": "v0", "vhid": 9}]})
     )
     world.sidecar.stop()
     world.sidecar.start()
-    world.start_agent(gone_after_s=0.1)
+    world.start_agent(gone_after_s=3600)
     wait_for(lambda: world.document["group"] == [])
     wait_for(lambda: world.sidecar.daemon.document["groups"] == [])
     assert not world.api.reports
+
+
+@pytest.mark.parametrize(
+    "daemon_set, carp_nodes, readyz, is_erased",
+    [
+        pytest.param(404, None, 200, True, id="the DaemonSet is gone"),
+        pytest.param(403, 403, 200, True, id="the role is gone"),
+        pytest.param(401, 401, 401, True, id="the account is gone"),
+        pytest.param(200, None, 200, False, id="an upgrade or a reboot"),
+        pytest.param(403, None, 200, False, id="a rollback"),
+        pytest.param(403, 403, 403, False, id="the API server has not loaded the roles"),
+        pytest.param(403, 403, 500, False, id="the API server is not ready"),
+        pytest.param(503, 503, 503, False, id="the API server is down"),
+    ],
+)
+def test_only_an_uninstallation_deletes_the_keys(world, daemon_set, carp_nodes, readyz, is_erased):
+    world.api.set_node(group())
+    world.start_agent(daemon_set="system/agent")
+    world.wait_running(1)
+    (world.folder / ".sidecar.json.new").write_text("a draft that a crash has left")
+    answers = {"GET /apis/apps": daemon_set, "GET /apis/kubecarp.io": carp_nodes, "GET /readyz": readyz}
+    world.api.failures |= {start: (status, b"{}") for start, status in answers.items() if status}
+    world.agent.stop()
+    assert world.join() == 0
+    names = "sidecar.json", ".sidecar.json.new", "private.key"
+    assert [(world.folder / name).exists() for name in names] == [not is_erased] * len(names)
+
+
+def test_a_file_that_cannot_be_deleted_is_named(world):
+    world.api.set_node(group())
+    world.start_agent(daemon_set="system/agent")
+    world.wait_running(1)
+    (world.folder / ".private.key.new").mkdir()
+    world.agent.stop()
+    assert world.join() == 0
+    assert ".private.key.new cannot be deleted: Is a directory; delete it on the node" in world.log()
 
 
 def handover(id_: str, to: str = "172.27.27.2", age_s: float = 0.0) -> dict[str, Any]:

@@ -30,7 +30,7 @@ PARTS = {
     "ForwardingMonitor": {},
     "LocalPodsMonitor": {"changes": {}},
     "PodHints": {},
-    "Departure": {},
+    "Departure": {"is_uninstalled.return_value": False},
     "ConntrackTable": {},
     "Configurator": {"key_chain": SimpleNamespace(public_key="public")},
     "Connection": {},

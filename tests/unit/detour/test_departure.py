@@ -15,7 +15,7 @@ class Api:
         self.answer = answer
 
     def request(self, _method, path):
-        assert path == "/apis/apps/v1/namespaces/system/daemonsets/agent"
+        assert path == "/apis/apps/v1/namespaces/system/daemonsets/agent" or self.answer in (401, 403)
         if isinstance(self.answer, int):
             raise ApiError("refused", status=self.answer)
         return self.answer
@@ -75,6 +75,19 @@ def test_the_departure_is_announced_again_until_the_sidecar_has_shared_its_folde
 def test_a_refusal_that_began_long_before_the_stop_is_no_uninstallation(tmp_path, status, stays):
     Departure(str(tmp_path), "system/agent", lambda: Api(status), Log("error")).report(was_cut_off=True)
     assert is_replaced(tmp_path) == stays
+
+
+def test_a_pod_that_was_cut_off_or_has_a_successor_is_not_uninstalled(tmp_path):
+    def departure():
+        return Departure("", "system/agent", lambda: Api(401), Log("error"), sidecar_folder=str(tmp_path))
+
+    cut_off, deleted_by_force = departure(), departure()
+    cut_off.report(was_cut_off=True)
+    assert not cut_off.is_uninstalled()
+    deleted_by_force.report()
+    assert deleted_by_force.is_uninstalled()
+    departure().withdraw()
+    assert not deleted_by_force.is_uninstalled()
 
 
 def test_the_rules_stay_if_the_api_server_does_not_answer_in_time(tmp_path, monkeypatch):
