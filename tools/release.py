@@ -177,7 +177,6 @@ def _manifest(helm: str) -> str:
     options = [
         "--namespace",
         NAMESPACE,
-        "--no-hooks",
         "--set",
         "crds.keep=false",
         "--kube-version",

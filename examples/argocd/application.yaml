@@ -23,7 +23,7 @@ spec:
       path: examples/kustomize/pool
       kustomize:
         commonAnnotations:
-          # The chart and its CRDs are in wave 0. Wave 1 starts when they are healthy.
+          # The chart and its CRDs are in the waves up to 0. Wave 1 starts when they are healthy.
           argocd.argoproj.io/sync-wave: "1"
   syncPolicy:
     automated: {}

@@ -4,9 +4,12 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
-from chart.helm import NAMESPACE
-from chart.installation import GROUP, IN_FORCE_S, NODE, Installation
+from chart.extremes import ALL_ON, EXTREMES
+from chart.helm import NAMESPACE, RELEASE, one_of
+from chart.installation import GROUP, IN_FORCE_S, MONITORING, NODE, Installation
+from chart.rendered import assert_least_privileges, containers
 from lab.hosts.namespace import wait_until
 from lab.kube.control_plane import LOCAL_SERVER, ControlPlane
 
@@ -21,7 +24,8 @@ def installation(control_plane: ControlPlane, tmp_path: Path) -> Installation:
 def check(installation: Installation, home: Path, wait_s: float = 0) -> str:
     """Runs what the pod of `helm test` runs, under its account; what it says."""
     plane = installation.plane
-    rendered = [one for one in installation.helm.render() if "helm.sh/hook" in one["metadata"].get("annotations", {})]
+    hooks = yaml.safe_load_all(installation.helm.run("get", "hooks", RELEASE, "--namespace", NAMESPACE))
+    rendered = [one for one in hooks if one["metadata"]["annotations"]["helm.sh/hook"] == "test"]
     for one in rendered:
         if one["kind"] != "Pod":
             plane.api.apply(one)
@@ -101,3 +105,17 @@ def test_helm_test_finds_crds_that_check_nothing(installation: Installation, tmp
 def test_helm_test_shows_the_error_of_the_api_server(installation: Installation, tmp_path: Path) -> None:
     installation.install({"crds": {"enabled": False}})
     says(installation, tmp_path, "the API server does not take a CarpGroup: 404 page not found")
+
+
+@pytest.mark.parametrize("values", EXTREMES.values(), ids=EXTREMES)
+def test_the_pod_has_no_privileges(installation, values):
+    installation.plane.install(MONITORING)
+    assert_least_privileges([one_of(installation.helm.render(values, "--dry-run=server"), "Pod")])
+
+
+def test_the_pod_reaches_the_api_server_without_the_service_network(installation):
+    installation.plane.install(MONITORING)
+    objects = installation.helm.render(ALL_ON, "--dry-run=server")
+    env = {one["name"]: one["value"] for one in containers(objects)["check"]["env"]}
+    assert env == {"KUBERNETES_SERVICE_HOST": "api.example.com", "KUBERNETES_SERVICE_PORT": "7443"}
+    assert one_of(objects, "Pod")["spec"]["dnsPolicy"] == "Default"

@@ -36,7 +36,7 @@ LONG_ENOUGH_S = 30.0
 def test_every_object_passes_the_real_validation(cluster_helm: Helm, control_plane: ControlPlane, values: Json) -> None:
     control_plane.install(MONITORING)
     control_plane.add_namespace(NAMESPACE)
-    for thing in cluster_helm.render(values):
+    for thing in cluster_helm.render(values, "--dry-run=server"):
         thing["metadata"].setdefault("namespace", NAMESPACE)
         dry_run = {} if thing["kind"] == "ServiceAccount" else {"dryRun": "All"}  # no pod without its account
         try:

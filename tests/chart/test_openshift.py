@@ -4,6 +4,7 @@ import pytest
 
 from chart.extremes import ALL_ON
 from chart.helm import NAMESPACE, find_object, one_of
+from chart.installation import MONITORING
 from chart.rendered import node_pod, pods
 
 OPENSHIFT = ("--api-versions", "security.openshift.io/v1")
@@ -49,8 +50,11 @@ def needs_of(pod):
 
 
 @pytest.mark.parametrize("values", [{}, ALL_ON, {"layout": "node"}], ids=["defaults", "all on", "layout node"])
-def test_each_pod_is_allowed_exactly_what_it_needs(helm, values):
-    objects = helm.render(values, *OPENSHIFT)
+@pytest.mark.needs("netns", "kubernetes")
+def test_each_pod_is_allowed_exactly_what_it_needs(cluster_helm, control_plane, values):
+    control_plane.install(MONITORING)
+    test_pod = one_of(cluster_helm.render(values, "--dry-run=server"), "Pod")
+    objects = [*cluster_helm.render(values, *OPENSHIFT), test_pod]
     specs = [spec for _, spec in pods(objects)]
     assert len(specs) == 3
     for pod in specs:

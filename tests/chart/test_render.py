@@ -11,7 +11,7 @@ import carp_detour.__main__
 from carp_sidecar import __version__
 from chart.extremes import ALL_OFF, ALL_ON, EXTREMES, SERVICE_MONITORS
 from chart.helm import CHART, NAMESPACE, Helm, HelmError, find_object, one_of
-from chart.rendered import containers, node_pod, pods
+from chart.rendered import assert_least_privileges, containers, node_pod, pods
 from lab.kube.kube_client import Json
 from tools.publishing import REPOSITORY
 
@@ -75,31 +75,8 @@ def test_selectors_find_the_pods(helm: Helm, values: Json) -> None:
 @every_extreme
 def test_no_container_has_more_privileges_than_it_needs(helm: Helm, values: Json) -> None:
     objects = helm.render(values)
-    assert set(containers(objects)) - {"detour"} == {"operator", "sidecar", "agent", "check"}
-    for name, container in containers(objects).items():
-        security = container["securityContext"]
-        assert security["allowPrivilegeEscalation"] is False, name
-        assert security["readOnlyRootFilesystem"] is True, name
-        assert security["capabilities"]["drop"] == ["ALL"], name
-        assert not security.get("privileged"), name
-        added = security["capabilities"].get("add", [])
-        if name in ("sidecar", "detour"):
-            assert (security["runAsUser"], added) == (0, ["NET_ADMIN", "NET_RAW"])
-            assert security["seccompProfile"] in (
-                {"type": "RuntimeDefault"},
-                {"type": "Localhost", "localhostProfile": "kubecarp/sidecar.json"},
-            )
-        else:
-            assert (security["runAsUser"], security["runAsGroup"], security["runAsNonRoot"], added) == (
-                65532,
-                65532,
-                True,
-                [],
-            ), name
-    for name, spec in pods(objects):
-        assert spec["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}, name
-        assert not spec.get("hostPID"), name
-        assert not spec.get("hostIPC"), name
+    assert set(containers(objects)) - {"detour"} == {"operator", "sidecar", "agent"}
+    assert_least_privileges(objects)
 
 
 @every_extreme
@@ -257,7 +234,9 @@ def test_policies_state_what_the_api_server_would_fill_in(helm):
     for policy in policies:
         constraints = policy["spec"]["matchConstraints"]
         rules = constraints.pop("resourceRules")
-        assert constraints == {"matchPolicy": "Equivalent", "namespaceSelector": {}, "objectSelector": {}}
+        is_protection = "paramKind" in policy["spec"]
+        namespaces = {"matchLabels": {"kubernetes.io/metadata.name": NAMESPACE}} if is_protection else {}
+        assert constraints == {"matchPolicy": "Equivalent", "namespaceSelector": namespaces, "objectSelector": {}}
         assert {rule.get("scope") for rule in rules} == {"*"}
 
 
@@ -286,7 +265,7 @@ def test_metrics_leave_the_node_only_when_somebody_scrapes_them(helm: Helm) -> N
 
 def test_the_api_server_is_reached_without_the_service_network(helm: Helm) -> None:
     objects = helm.render(ALL_ON)
-    for name in ("operator", "agent", "check"):
+    for name in ("operator", "agent"):
         env = {one["name"]: one.get("value") for one in containers(objects)[name]["env"]}
         assert (env["KUBERNETES_SERVICE_HOST"], env["KUBERNETES_SERVICE_PORT"]) == ("api.example.com", "7443"), name
     assert not any(one["name"].startswith("KUBERNETES") for one in containers(objects)["sidecar"]["env"])
@@ -301,8 +280,16 @@ def test_the_api_server_is_reached_without_the_service_network(helm: Helm) -> No
 
 
 def test_operator_and_agent_remain_when_all_options_are_off(helm: Helm) -> None:
-    objects = [one for one in helm.render(ALL_OFF) if "helm.sh/hook" not in one["metadata"].get("annotations", {})]
+    objects = helm.render(ALL_OFF)
     assert sorted(one["kind"] for one in objects) == ["DaemonSet", "Deployment"]
+
+
+@every_extreme
+def test_a_rendered_manifest_has_no_hook_and_nothing_of_helm_test(helm, values):
+    """kubectl would install a hook like any other object."""
+    for one in helm.render(values):
+        assert "helm.sh/hook" not in one["metadata"].get("annotations", {})
+        assert one["metadata"].get("labels", {}).get("app.kubernetes.io/component") != "test"
 
 
 def test_no_prometheus_objects_are_rendered_by_default(helm: Helm) -> None:

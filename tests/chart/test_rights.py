@@ -125,6 +125,7 @@ def test_requests_are_refused_where_they_should_be(installation: Installation) -
     secret = {
         "apiVersion": "v1",
         "kind": "Secret",
+        "type": "kubecarp.io/key-ring",
         "metadata": {"name": "kubecarp-key-intranet", "namespace": NAMESPACE},
     }
     elsewhere = secret | {"metadata": {"name": "private", "namespace": "default"}}

@@ -67,7 +67,6 @@ defaults of values that were renamed or added after the first release come from 
   {{- if and .Values.found.isOpenShift (not .Values.agent.seLinuxOptions) -}}
     {{- $_ := set .Values.agent "seLinuxOptions" (dict "type" "spc_t") -}}
   {{- end -}}
-  {{- include "kubecarp.findApiAddress" . -}}
   {{- include "kubecarp.checkResetAfter" .Values.detour.resetAfter -}}
   {{- $_ := set .Values.found "hasDetour" (and .Values.detour.enabled (or .Values.loadBalancer.enabled .Values.detour.clusterIPs .Values.detour.markPods)) -}}
   {{- $_ := set .Values.found "marksPods" (and .Values.detour.enabled .Values.detour.markPods) -}}

@@ -21,7 +21,7 @@ spec:
         scope: "*"
   matchConditions:
     - name: has-api-address
-      expression: {{ include "kubecarp.hasApiAddress" . | quote }}
+      expression: {{ include "kubecarp.hasApiAddress" "oldObject" | quote }}
   validations:
     - expression: >-
         request.operation == "UPDATE" &&

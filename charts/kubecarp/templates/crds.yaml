@@ -10,8 +10,10 @@ metadata:
   name: {{ $crd.metadata.name }}
   labels:
     {{- include "kubecarp.labels" (dict "root" $) | nindent 4 }}
-  {{- if $.Values.crds.keep }}
   annotations:
+    {{- /* Not later than the policy that has CarpGroups as its parameters, or the API server would find that kind only after 30 s. */}}
+    {{- include "kubecarp.outlastsDaemonSet" $ | nindent 4 }}
+  {{- if $.Values.crds.keep }}
     helm.sh/resource-policy: keep
   {{- end }}
 spec:

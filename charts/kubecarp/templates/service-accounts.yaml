@@ -25,10 +25,8 @@ metadata:
   namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "kubecarp.labels" (dict "root" $ "component" $.Values.layout) | nindent 4 }}
-  {{- with .annotations }}
   annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+    {{- merge (dict) (default dict .annotations) (include "kubecarp.outlastsDaemonSet" . | fromYaml) | toYaml | nindent 4 }}
 # Only the container of the agent gets the token, through a volume of its own.
 automountServiceAccountToken: false
 {{- end }}

@@ -77,7 +77,8 @@ class Baseline:
                 self._client.request("PATCH", path, {"metadata": {"finalizers": None}}, "application/merge-patch+json")
             self._client.request("DELETE", path, propagationPolicy="Background", gracePeriodSeconds="0")
         except ApiError as error:
-            if error.status not in (http.client.NOT_FOUND, http.client.CONFLICT):
+            # An admission policy may protect the object until a moment after its own deletion.
+            if error.status not in (http.client.NOT_FOUND, http.client.CONFLICT, http.client.FORBIDDEN):
                 raise
 
     def _objects(self, collections: Iterable[str]) -> Iterator[tuple[Kept, Json]]:

@@ -9,6 +9,8 @@ helm.sh/hook: test
 helm.sh/hook-weight: {{ . | quote }}
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
+{{- /* kubectl knows no hooks, and would install these objects for good from the output of `helm template`. */}}
+{{- if .Values.found.hasCluster }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -132,3 +134,4 @@ spec:
   tolerations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
+{{- end }}
