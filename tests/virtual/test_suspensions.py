@@ -95,3 +95,21 @@ def test_a_higher_priority_or_newly_enabled_preemption_ends_the_suspension_of_a_
     assert world.masters() == "b"
     world.run(10)
     assert world.masters() == master
+
+
+@pytest.mark.parametrize("enabled, master", [(True, "a"), (False, "b")])
+def test_the_end_of_a_cordon_ends_the_suspension_of_a_handover(world, enabled, master):
+    def settings(advskew, **more):
+        return group(advskew=advskew, preemption={"enabled": enabled}, **more)
+
+    a, b = world.add_hosts(2)
+    world.start_in_order(a.configure(settings(10)), b.configure(settings(20)))
+    world.run(10)
+    a.request("handover")
+    world.run(10)
+    a.reload(settings(10, demotion=100))
+    world.run(10)
+    assert world.masters() == "b"
+    a.reload(settings(10))
+    world.run(60)
+    assert world.masters() == master
