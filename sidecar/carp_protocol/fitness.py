@@ -26,6 +26,8 @@ FAILING_DEMOTION = 128
 It is also the default demotion of a check. A smaller sum only expresses which host the user
 prefers, unless a failing check is ``critical``.
 """
+MAX_DELIBERATE_DEMOTION = 200
+"""The highest demotion that a cordon or maintenance configures. The agent's faults are above it."""
 
 
 class Fitness(Enum):

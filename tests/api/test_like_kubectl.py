@@ -313,7 +313,13 @@ def test_the_user_sees_the_prompt_of_a_credential_plugin(site):
     assert site.run(PLUGIN, "maintenance").stderr == "Code: "
 
 
-def test_the_proxy_is_private_and_ends_with_a_killed_plugin(site):
+@pytest.mark.parametrize("is_script", [False, True], ids=["kubectl", "a script that starts kubectl"])
+def test_the_proxy_is_private_and_ends_with_a_killed_plugin(site, is_script):
+    if is_script:
+        script = site.home / "other/kubectl"
+        script.write_text(f'#!/bin/sh\nPATH={site.environment["PATH"]}\nkubectl "$@"\nexit $?\n')
+        script.chmod(0o755)
+        site.environment["PATH"] = f"{script.parent}:{site.environment['PATH']}"
     with subprocess.Popen(site.command(PLUGIN, "maintenance", "slow", "--kubeconfig=staging")) as plugin:
         try:
             wait_until(lambda: site.requests, 30, "the plugin has sent a request")

@@ -68,10 +68,11 @@ def test_the_protection_stops_each_deletion_until_the_user_follows_its_message(c
     for name in PROTECTION, f"kubecarp-api-address-warning.{NAMESPACE}":
         policy = api.wait(POLICY, name, lambda one: one["status"]["observedGeneration"], "is checked")
         assert "expressionWarnings" not in policy["status"].get("typeChecking", {})
-    needed = f"carp/unchecked crd/carpgroups.kubecarp.io crd/carpnodes.kubecarp.io ns/{NAMESPACE} ds/kubecarp-agent"
+    crds = "crd/carpgroups.kubecarp.io crd/carpnodes.kubecarp.io crd/carppools.kubecarp.io"
+    needed = f"carp/unchecked {crds} ns/{NAMESPACE} ds/kubecarp-agent"
     assert dry_run(control_plane, f"delete -n {NAMESPACE} {needed}").count(REFUSED) == len(needed.split())
     api.create({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "other", "namespace": NAMESPACE}})
-    others = "carp/web crd/carppools.kubecarp.io ns/kube-node-lease configmap/other"
+    others = "carp/web ns/kube-node-lease configmap/other"
     assert dry_run(control_plane, f"delete -n {NAMESPACE} {others}").count(" deleted ") == len(others.split())
 
     upgrade(cluster_helm, "--reset-then-reuse-values")

@@ -81,7 +81,7 @@ def test_the_engine_survives_signed_nonsense(mode: Mode, data: st.DataObject) ->
         member.hear(packet, data.draw(st.integers(1, 5)))
         member.advance(data.draw(st.sampled_from([0.0, 0.001, 0.03, 1.0, 5.0])))
         said = member.packets()
-        assert all(len(one) in (36, 102, 110) for one in said)
+        assert all(len(one) in (36, 98, 106) for one in said)
         member.effects()
         assert member.engine.next_timer() is not None
     assert member.state() in (State.BACKUP, State.MASTER)

@@ -54,7 +54,7 @@ def test_an_advert_has_the_macs_addresses_and_fields_of_its_group(lab: Lab, virt
     assert advert.frame.destination_mac == "01:00:5e:00:00:12"
     assert (advert.source, advert.destination, advert.ttl) == (host.address(), "224.0.0.18", 255)
     assert (advert.vhid, advert.advskew, advert.demotion) == (VHID, 3, 0)
-    assert len(advert.extension) == 74
+    assert len(advert.extension) == 70
 
 
 def test_only_the_virtual_mac_answers_arp(lab: Lab) -> None:

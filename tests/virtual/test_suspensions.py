@@ -2,6 +2,8 @@
 
 import pytest
 
+from carp_common.outdated import DEMOTION
+from carp_operator.api.names import CORDON_DEMOTION, MAINTENANCE_DEMOTION
 from lab.hosts.sidecar import group
 from virtual.host import CHECK
 from virtual.interruptions import start
@@ -97,8 +99,17 @@ def test_a_higher_priority_or_newly_enabled_preemption_ends_the_suspension_of_a_
     assert world.masters() == master
 
 
-@pytest.mark.parametrize("enabled, master", [(True, "a"), (False, "b")])
-def test_the_end_of_a_cordon_ends_the_suspension_of_a_handover(world, enabled, master):
+@pytest.mark.parametrize(
+    "enabled, demotion, master",
+    [
+        (True, CORDON_DEMOTION, "a"),
+        (True, MAINTENANCE_DEMOTION, "a"),
+        (True, DEMOTION, "b"),
+        (False, CORDON_DEMOTION, "b"),
+    ],
+    ids=["cordon", "maintenance", "fault of the node", "no preemption"],
+)
+def test_the_end_of_a_cordon_ends_the_suspension_of_a_handover(world, enabled, demotion, master):
     def settings(advskew, **more):
         return group(advskew=advskew, preemption={"enabled": enabled}, **more)
 
@@ -107,7 +118,7 @@ def test_the_end_of_a_cordon_ends_the_suspension_of_a_handover(world, enabled, m
     world.run(10)
     a.request("handover")
     world.run(10)
-    a.reload(settings(10, demotion=100))
+    a.reload(settings(10, demotion=demotion))
     world.run(10)
     assert world.masters() == "b"
     a.reload(settings(10))

@@ -38,12 +38,13 @@ def with_waiting(
     """Return the group with the defaults for Cilium, unless its user has chosen the timing.
 
     The API server runs in the node's own network, which Cilium leaves to netfilter. So a user's
-    group for the API's address keeps its quick failover.
+    group for the API's address keeps its quick failover, unless it has to move with other groups.
     """
     has_api_address = not group.is_ours and (
         group.api_address_checked or any(address in api_addresses for address in group.addresses)
     )
-    if has_api_address or not group.config.written.isdisjoint(_TIMING_KEYS):
+    is_exempt = has_api_address and not group.config.sync_group
+    if is_exempt or not group.config.written.isdisjoint(_TIMING_KEYS):
         return group
     config = replace(
         group.config, detection=Detection.DEAD_TIME, advertisement_interval_s=PATIENT_INTERVAL_S

@@ -250,13 +250,14 @@ class AddressAllocator:
         if not pool.namespaces.matches(self.namespaces.get(service.namespace, {})):
             message = (
                 f"CarpPool {pool.name} is not for the namespace {service.namespace} "
-                "(namespaceSelector)"
+                "(namespaceSelector); label the namespace, or change the selector"
             )
             return AddressProblem(ServiceReason.NOT_ALLOWED, message)
         if not pool.services.matches(service.labels):
             return AddressProblem(
                 ServiceReason.NOT_ALLOWED,
-                f"CarpPool {pool.name} is not for Services with these labels (serviceSelector)",
+                f"CarpPool {pool.name} is not for Services with these labels (serviceSelector); "
+                "label the Service, or change the selector",
             )
         return None
 
@@ -302,20 +303,36 @@ class AddressAllocator:
         if (named := self.pools.named(service.pool)) and address in named:
             return self._refuse_pool(named, service)
         name = self.pools.name_of(address)
-        if name and service.pool not in ("", name):
+        if name and service.pool not in ("", name) and not self.is_pinned(address, service):
             message = (
                 f"{address} is an address of CarpPool {name}, but {service.pool_annotation} asks "
-                f"for {service.pool}; change one of the two"
+                f"for {service.pool}"
             )
             return AddressProblem(ServiceReason.NOT_ALLOWED, message)
         pool = self.pools.named(name)
         return self._refuse_pool(pool, service) if pool else None
 
-    def in_wrong_pool(self, addresses: Iterable[Address], service: Service) -> list[Address]:
+    def is_pinned(self, address: Address, service: Service) -> bool:
+        """Return whether the Service has and asks for this address, but names a missing pool.
+
+        That is usual after a migration to a pool of another name. The user has chosen the address,
+        so taking it away would protect nobody.
+        """
+        return (
+            bool(service.pool)
+            and self.pools.named(service.pool) is None
+            and address in read_addresses(service.requests)
+            and address in (*service.addresses, *service.last_addresses)
+        )
+
+    def in_wrong_pool(
+        self, addresses: Iterable[Address], service: Service
+    ) -> dict[Address, AddressProblem]:
         """Return the addresses that the Service loses. That needs the labels of its namespace."""
         if service.namespace not in self.namespaces:
-            return []
-        return [address for address in addresses if self.wrong_pool(address, service)]
+            return {}
+        problems = {address: self.wrong_pool(address, service) for address in addresses}
+        return {address: problem for address, problem in problems.items() if problem}
 
     def has_to_leave(self, address: Address, service: Service) -> bool:
         """Return whether a Service that requests no specific address must release this address."""

@@ -99,6 +99,11 @@ def _how_to_join(allocator: AddressAllocator, service: Service, address: Address
 
 def _ignored_requests(allocator: AddressAllocator, service: Service) -> Iterator[str]:
     """Yield a message for each annotation and external IP that the Service has in vain."""
+    if any(allocator.is_pinned(address, service) for address in allocator.given(service).values()):
+        yield (
+            f"there is no CarpPool {service.pool}; correct or remove {service.pool_annotation}, "
+            "because the Service loses this address if such a pool is created without it"
+        )
     for name in service.ignored_annotations:
         yield f"kubecarp does not obey {name}, so {CONSEQUENCES[name]}"
     for address in service.external_ips:

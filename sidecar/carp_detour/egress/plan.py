@@ -178,7 +178,8 @@ def plan_egress(view: View, size: int) -> Plan:
     hosts = internal.union(packed(text) for text in inside if "/" not in text)
     plan = Plan(nodes.get(view.node, b""), [], {}, {}, internal, hosts, inside, {}, [])
     claims: dict[str, Egress] = {}
-    for entry in entries:
+    # A Service that waits for an address must not keep its pods from one that another Service has.
+    for entry in sorted(entries, key=lambda entry: not entry.has_address):
         _plan_replies(plan, entry, nodes)
         if pods := _claim_pods(plan, entry, claims):
             if entry.destinations:

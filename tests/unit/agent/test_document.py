@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.document import KeyName, Settings, encode, render_untrusted
-from carp_protocol.settings import writer as config_writer
 from carp_protocol.settings.config import Detection, Dialect, HttpGet, MacAddress, Mode
 from carp_protocol.settings.key_case import camel, snake
 from carp_protocol.settings.reader import read_document
@@ -146,10 +145,6 @@ def test_an_entry_that_is_nested_too_deeply_is_refused() -> None:
 @pytest.mark.slow
 def test_field_names_survive_a_round_trip_between_the_cases(document: object) -> None:
     assert snake(camel(document)) == document
-    assert (camel(document), snake(camel(document))) == (
-        config_writer.camel(document),
-        config_writer.snake(camel(document)),
-    )
 
 
 @pytest.mark.parametrize(

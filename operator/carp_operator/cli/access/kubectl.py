@@ -28,7 +28,7 @@ _POD_TOKEN = Path("/var/run/secrets/kubernetes.io/serviceaccount/token")
 _LOG_LINE = re.compile(rb"(?m)^[EIW]\d{4} \d\d:\d\d:.*\n?")
 _HEALTH_CHECK = {"HTTP2_READ_IDLE_TIMEOUT_SECONDS": "5", "HTTP2_PING_TIMEOUT_SECONDS": "5"}
 """Makes kubectl drop the connection to a dead API server after 10 s, instead of 45 s."""
-_CLEAN_UP = 'read -r _; kill "$1"; command -p rm -r "$2"'
+_CLEAN_UP = 'read -r _; kill -s TERM -- "-$1" || kill "$1"; command -p rm -r "$2"'
 """Waits for the end of its input, which comes however the plugin ends, even with SIGKILL."""
 
 Options = Mapping[str, Sequence[str]]
@@ -95,6 +95,10 @@ def find_target(options: Options) -> Target:
     # With a user or further options, kubectl may ignore the pod and try localhost.
     if not user and options.keys() <= {"kubeconfig"} and (server := _server_of_pod()):
         return Target(server)
+    if (file := chosen.get("kubeconfig")) and not Path(file).exists():
+        raise NoCluster(f"the kubeconfig {file} does not exist")
+    if name and not context:
+        raise NoCluster(f"there is no context {name}; see `kubectl config get-contexts`")
     if name:
         raise NoCluster(
             f"the kubeconfig has no server for the context {name}"
@@ -134,8 +138,12 @@ def _server_of_pod() -> str:
     return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
 
 
-def start_proxy(options: Options) -> str:
-    """Start a proxy that ends with this process, and return its socket. Raises NoCluster."""
+def start_proxy(options: Options, *, may_log_in: bool) -> str:
+    """Start a proxy that ends with this process, and return its socket. Raises NoCluster.
+
+    kubectl can be a script that runs the real program as a child, so its whole process group has
+    to end. It gets its own group unless a credential plugin may need the terminal.
+    """
     try:
         folder = tempfile.mkdtemp(prefix="kubectl-carp-")
         path = f"{folder}/api"
@@ -146,6 +154,7 @@ def start_proxy(options: Options) -> str:
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             env=_HEALTH_CHECK | dict(os.environ),
+            start_new_session=not may_log_in,
         )
         cleaner = subprocess.Popen(
             ["/bin/sh", "-c", _CLEAN_UP, "sh", str(proxy.pid), folder],

@@ -143,7 +143,7 @@ def _wait_for_result(session: Session, screen: Screen, before: Service, deadline
         if reason == ServiceReason.REASSIGN:
             continue
         is_unsolved = reason in _FAILURE_REASONS and after.addresses == before.addresses
-        if is_unsolved or reason == ServiceReason.KEPT:
+        if is_unsolved or reason == ServiceReason.KEPT or (after.condition and not after.addresses):
             screen.say(f"{before.key}: {after.condition['message']}")
             return FAILED
         new = ", ".join(map(str, after.addresses)) or "no address"

@@ -50,6 +50,11 @@ def test_a_pod_that_cannot_be_translated_is_reported(fields, reason):
     assert (planned.translations, report(entry, planned, Observations()).reason) == ([], reason)
 
 
+def test_an_older_service_without_an_address_keeps_no_pod_from_that_of_another():
+    waiting = WEB._replace(service="default/older", address="0.0.0.0", blocks=())
+    assert [one.service for one in plan(waiting, WEB).translations] == [WEB.service]
+
+
 def test_the_older_service_wins_a_pod_unless_both_have_the_same_address():
     younger = WEB._replace(service="default/mail", address="10.0.0.101", pods=("10.244.0.2", "10.244.0.3"))
     planned = plan(WEB, younger)

@@ -50,6 +50,14 @@ def test_the_default_of_a_pool_closes_no_port_of_a_service_with_very_many():
     assert entry(world, group) == {"nodePorts": "Closed", "nodePortRanges": ["30081-30081"]}
 
 
+def test_the_default_of_a_pool_closes_no_open_host_port_in_a_wide_range_of_node_ports():
+    world = with_pool(hostPorts="Open")
+    world.service("admin", **PRIVATE)
+    assert entry(world) == {"nodePorts": "Closed"}
+    world.service("other", type="NodePort", ports=[{"port": 1, "nodePort": port} for port in (80, 21734)])
+    assert entry(world) == {"nodePorts": "Closed", "nodePortRanges": ["30080-30080"]}
+
+
 def test_a_new_node_port_in_the_default_range_changes_no_entry():
     world = with_pool(nodePorts="Closed")
     world.service("web")

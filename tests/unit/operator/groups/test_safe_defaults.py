@@ -124,6 +124,12 @@ def test_groups_wait_if_most_nodes_have_cilium_alone(cluster, detours, expected)
     assert timing(cluster, "lan-1") == timing(cluster, "web") == expected
 
 
+def test_the_address_of_the_api_waits_with_its_sync_group(cluster):
+    report(cluster, "detour", *[CILIUM] * 3)
+    cluster.apply_group("api", annotations={"kubecarp.io/api-address-checked": "true"}, syncGroup="front")
+    assert timing(cluster, "api") == WAITS
+
+
 def test_groups_keep_waiting_while_no_detour_runs(cluster):
     cluster.apply_group("web")
     report(cluster, "detour", *[CILIUM] * 3)

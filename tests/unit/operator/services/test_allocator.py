@@ -30,7 +30,8 @@ def taken(message):
 
 
 NOT_FOR_THESE_LABELS = AddressProblem(
-    ServiceReason.NOT_ALLOWED, "CarpPool lan is not for Services with these labels (serviceSelector)"
+    ServiceReason.NOT_ALLOWED,
+    "CarpPool lan is not for Services with these labels (serviceSelector); label the Service, or change the selector",
 )
 NO_ROOM = taken(
     "Service default/loner has 10.77.0.200, and the two cannot share it, because they do not both have the annotation "
@@ -74,7 +75,9 @@ def assert_outcome(allocator, basis, problem):
         "for other namespaces": (
             {"pools": [pool(**FOR_OTHER_TEAM)]},
             AddressProblem(
-                ServiceReason.NOT_ALLOWED, "CarpPool lan is not for the namespace default (namespaceSelector)"
+                ServiceReason.NOT_ALLOWED,
+                "CarpPool lan is not for the namespace default (namespaceSelector); label the namespace, or "
+                "change the selector",
             ),
         ),
         "for other labels": ({"pools": [pool(**FOR_MAIL)]}, NOT_FOR_THESE_LABELS),
@@ -144,7 +147,7 @@ def test_a_service_does_not_join_an_address_of_a_pool_for_others_or_of_another_t
     assert allocator().give(replace(WEB, pool="lan"), ADDRESS, Basis.JOIN) is None
     assert allocator().give(replace(WEB, pool="dmz"), ADDRESS, Basis.JOIN) == AddressProblem(
         ServiceReason.NOT_ALLOWED,
-        "10.77.0.200 is an address of CarpPool lan, but kubecarp.io/pool asks for dmz; change one of the two",
+        "10.77.0.200 is an address of CarpPool lan, but kubecarp.io/pool asks for dmz",
     )
 
 

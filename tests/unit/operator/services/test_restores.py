@@ -119,6 +119,10 @@ def test_the_annotation_gives_no_address_that_a_service_could_not_ask_for(text):
     cluster.service("web", "10.77.0.101")
     cluster.service("copy", annotations={LAST_ADDRESSES_ANNOTATION: text})
     cluster.rest()
+    if text == "10.77.0.110":  # After a restore, the namespace may still get the label.
+        assert (cluster.addresses("copy"), cluster.said("copy")[0]) == ([], "Restoring")
+        cluster.now += 120
+        cluster.rest()
     assert shown(cluster) == {"web": ["10.77.0.101"], "copy": ["10.77.0.102"]}
 
 

@@ -104,6 +104,8 @@ def test_a_service_leaves_a_pool_that_no_longer_selects_it(cluster, selector, ki
     assert outcome(cluster) == ([PUBLIC], "Assigned", True)
     label(cluster, kind, name)
     assert outcome(cluster) == (([INTERNAL], "Assigned", False) if has_other_pool else ([], "NoPool", False))
+    moves = [note for _, note in cluster.told if f"it moves from {PUBLIC} to {INTERNAL}" in note]
+    assert [selector in note for note in moves] == [True] * has_other_pool
 
 
 def test_a_request_does_not_keep_an_address_of_a_pool_for_others(cluster):
@@ -179,3 +181,33 @@ def test_migrated_services_get_their_addresses_back_when_the_pool_gets_the_right
     cluster.pool("first", "10.77.0.200-203")
     cluster.rest()
     assert {name: "".join(cluster.addresses(name)) for name in before} == before
+
+
+def test_a_service_keeps_the_address_that_it_asks_for_while_its_pool_does_not_exist(cluster):
+    pinned = {"metallb.io/address-pool": "first", "metallb.io/loadBalancerIPs": PUBLIC}
+    cluster.service("db", annotations=pinned)
+    assert outcome(cluster) == ([PUBLIC], "RequestIgnored", True)
+    cluster.pool("first", INTERNAL)
+    assert outcome(cluster) == ([], "NotAllowed", False)
+    cluster.delete(Kind.POOL, "first")
+    cluster.delete(Kind.SERVICE, "db")
+    cluster.service("db", annotations=pinned)
+    assert outcome(cluster) == ([], "NotAllowed", False), "a new Service waits"
+
+
+@pytest.mark.parametrize(
+    "kinds", [(Kind.GROUP, Kind.POOL, Kind.SERVICE), (Kind.POOL, Kind.SERVICE)], ids=["all", "no group"]
+)
+def test_a_restored_service_waits_for_the_label_of_its_namespace(cluster, kinds):
+    label(cluster, Kind.NAMESPACE, "default", zone="inside")
+    cluster.pool("internal", INTERNAL, namespaceSelector={"matchLabels": {"zone": "inside"}})
+    cluster.delete(Kind.SERVICE, "db")
+    cluster.rest()
+    cluster.service("db")
+    assert outcome(cluster) == ([INTERNAL], "Assigned", False)
+    restored = ServiceWorld()
+    for kind, body in cluster.backup(*kinds):
+        restored.restore(kind, body)
+    assert outcome(restored) == ([], "Restoring", False)
+    label(restored, Kind.NAMESPACE, "default", zone="inside")
+    assert outcome(restored) == ([INTERNAL], "Assigned", False)
