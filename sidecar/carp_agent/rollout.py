@@ -93,7 +93,7 @@ class Rollout:
         self.node = None
         if self._running_uid is None:
             # This agent has never seen a CarpNode. If the sidecar has groups, they come from a
-            # file that an earlier installation has left, and nobody will restore them.
+            # file that an earlier installation has left, and no operator will restore them.
             self._running_uid = ""
             self._stop_at = now
         self._stop_at = min(self._stop_at, now + self._gone_after_s)

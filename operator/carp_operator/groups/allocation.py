@@ -157,8 +157,8 @@ def _address_refusal(
 def _gateway_refusal(claim: Claim, gateways: Mapping[str, str]) -> Refusal | None:
     """Refuse a group that would take the address of the nodes' router.
 
-    A CARP router can share its address with the group. That needs its VHID and its key, and whoever
-    has written both has not mistyped an address.
+    A CARP router can share its address with the group. That needs its VHID and its key, and a user
+    who has written both has not mistyped an address.
     """
     group = claim.group
     if group.is_ours or (group.vhid and group.secret):

@@ -316,7 +316,7 @@ class AddressAllocator:
         """Return whether the Service has and asks for this address, but names a missing pool.
 
         That is usual after a migration to a pool of another name. The user has chosen the address,
-        so taking it away would protect nobody.
+        so taking it away would prevent no exposure.
         """
         return (
             bool(service.pool)
