@@ -146,7 +146,7 @@ class CondaBuild:
 
     def path(self, program: str) -> Path:
         """Return the path that the program has after the installation."""
-        executable = "helm" if self.name == "helm" else program
+        executable = "helm" if program == "helm4" else program
         return _conda_folder(self.name, self.version) / "bin" / executable
 
 
@@ -155,7 +155,6 @@ CONDA_BUILDS = {
         "kubernetes", "1.34.3", ("kubernetes-server", "kubernetes-node", "kubernetes-client")
     ),
     "etcd": CondaBuild("etcd", "3.4.16", ("etcd",)),
-    "helm3": CondaBuild("helm", "3.19.0", ("kubernetes-helm",)),
     "helm4": CondaBuild("helm", "4.2.0", ("kubernetes-helm",)),
 }
 """The conda-forge packages for each Go module that has some."""
