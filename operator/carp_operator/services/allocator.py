@@ -205,13 +205,12 @@ class AddressAllocator:
                 ServiceReason.ADDRESS_TAKEN,
                 f"{address} is the address of the control plane; ask for another address",
             )
-        owner = self.pools.owner(address)
-        if owner is None:
+        if self.pools.owner(address) is None:
             return AddressProblem(
                 ServiceReason.NOT_IN_POOL,
                 f"{address} is in no CarpPool; ask for another address, or add it to a pool",
             )
-        if problem := self._refuse_pool(owner, service) or self.wrong_pool(address, service):
+        if problem := self.wrong_pool(address, service):
             return problem
         if not self.pools.is_usable(address):
             return AddressProblem(
@@ -299,9 +298,10 @@ class AddressAllocator:
         An address that was removed from its pool still counts as one of that pool, so a Service
         that asks for the pool keeps the address until a user reassigns it.
         """
-        # If pools overlap, the older one owns the address, but the one that it asks for has it too.
-        if (named := self.pools.named(service.pool)) and address in named:
-            return self._refuse_pool(named, service)
+        # If pools overlap, the selectors of the older one apply too, but either name will do.
+        owner = self.pools.owner(address)
+        if owner and (named := self.pools.named(service.pool)) and address in named:
+            return self._refuse_pool(owner, service) or self._refuse_pool(named, service)
         name = self.pools.name_of(address)
         if name and service.pool not in ("", name) and not self.is_pinned(address, service):
             message = (
@@ -318,11 +318,13 @@ class AddressAllocator:
         That is usual after a migration to a pool of another name. The user has chosen the address,
         so taking it away would prevent no exposure.
         """
+        # The annotation of a Service that waits also remembers an address that it has lost.
+        had = (*service.addresses, *service.last_addresses)
         return (
             bool(service.pool)
             and self.pools.named(service.pool) is None
             and address in read_addresses(service.requests)
-            and address in (*service.addresses, *service.last_addresses)
+            and address in (service.addresses if service.has_waited else had)
         )
 
     def in_wrong_pool(

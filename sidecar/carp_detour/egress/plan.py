@@ -178,8 +178,7 @@ def plan_egress(view: View, size: int) -> Plan:
     hosts = internal.union(packed(text) for text in inside if "/" not in text)
     plan = Plan(nodes.get(view.node, b""), [], {}, {}, internal, hosts, inside, {}, [])
     claims: dict[str, Egress] = {}
-    # A Service that waits for an address must not keep its pods from one that another Service has.
-    for entry in sorted(entries, key=lambda entry: not entry.has_address):
+    for entry in entries:
         _plan_replies(plan, entry, nodes)
         if pods := _claim_pods(plan, entry, claims):
             if entry.destinations:

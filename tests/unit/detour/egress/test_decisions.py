@@ -50,9 +50,10 @@ def test_a_pod_that_cannot_be_translated_is_reported(fields, reason):
     assert (planned.translations, report(entry, planned, Observations()).reason) == ([], reason)
 
 
-def test_an_older_service_without_an_address_keeps_no_pod_from_that_of_another():
+def test_the_pod_of_an_older_service_without_an_address_does_not_leave_with_that_of_another():
     waiting = WEB._replace(service="default/older", address="0.0.0.0", blocks=())
-    assert [one.service for one in plan(waiting, WEB).translations] == [WEB.service]
+    planned = plan(waiting, WEB)
+    assert (planned.translations, [one.service for one in planned.guards]) == ([], [waiting.service])
 
 
 def test_the_older_service_wins_a_pod_unless_both_have_the_same_address():

@@ -44,7 +44,7 @@ def test_a_restored_service_names_the_address_whose_pool_it_waits_for(cluster):
         body["spec"].pop("loadBalancerIP")
         restored.restore(kind, body)
     restored.rest()
-    assert f"for a CarpPool with its former address {FIRST}; " in restored.said("web")[1]
+    assert f"for a CarpPool that selects it and has its former address {FIRST}; " in restored.said("web")[1]
 
 
 @pytest.mark.parametrize("leaves", ["tcp", "udp"])

@@ -211,3 +211,32 @@ def test_a_restored_service_waits_for_the_label_of_its_namespace(cluster, kinds)
     assert outcome(restored) == ([], "Restoring", False)
     label(restored, Kind.NAMESPACE, "default", zone="inside")
     assert outcome(restored) == ([INTERNAL], "Assigned", False)
+
+
+def test_a_refused_address_does_not_come_back_when_the_requested_pool_goes(cluster):
+    cluster.pool("internal", INTERNAL)
+    cluster.service("db", annotations={OURS: "internal"}, loadBalancerIP=PUBLIC)
+    assert outcome(cluster) == ([], "NotAllowed", False)
+    cluster.delete(Kind.POOL, "internal")
+    assert outcome(cluster) == ([], "NotAllowed", False)
+
+
+def test_a_younger_pool_does_not_open_an_address_that_the_older_one_restricts(cluster):
+    share = {"kubecarp.io/share": "k"}
+    cluster.service("db", annotations=share | {OURS: "general"})
+    label(cluster, Kind.SERVICE, "db", expose="internet")
+    cluster.pool("public", PUBLIC, serviceSelector={"matchLabels": {"expose": "internet"}})
+    cluster.now += 5
+    cluster.pool("general", "10.77.0.190-210")
+    cluster.service("guest", annotations=share | {OURS: "general"}, ports=[{"port": 22}])
+    assert outcome(cluster)[0] == [PUBLIC] != cluster.addresses("guest")
+    label(cluster, Kind.SERVICE, "db")
+    assert outcome(cluster)[2] is False
+
+
+def test_a_copy_that_asks_for_another_address_does_not_wait_for_a_restore(cluster):
+    cluster.pool("internal", INTERNAL, namespaceSelector={"matchLabels": {"zone": "inside"}})
+    cluster.pool("staging", "10.77.0.150")
+    cluster.service("copy", annotations={"status.kubecarp.io/addresses": INTERNAL}, loadBalancerIP="10.77.0.150")
+    cluster.rest()
+    assert cluster.said("copy") == ("Assigned", "10.77.0.150")
