@@ -66,7 +66,10 @@ def read_request(connection: ssl.SSLSocket) -> Request | None:
     first, *lines = head.decode().split("\r\n")
     headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
     while len(body) < int(headers.get("content-length", 0)):
-        body += connection.recv(65_536)
+        more = connection.recv(65_536)
+        if not more:
+            return None
+        body += more
     method, target, _ = first.split(" ")
     return Request(method, target, headers, body)
 
