@@ -19,9 +19,14 @@ def test_a_route_that_a_hook_has_moved_to_another_interface_is_no_fault_when_it_
     routes = {4: {"eth0"}, 6: {"eth0"}}
     monkeypatch.setattr(route_watch, "default_interfaces", lambda one: set(routes[one]))
     monkeypatch.setattr(route_watch, "has_default_route", lambda one: bool(routes[one]))
+    monkeypatch.setattr(route_watch, "read_sysctl", lambda _: 1)
+    monkeypatch.setattr(route_watch, "StrandedClients", lambda *_: None)
     group = SimpleNamespace(
         config=make_config(addresses=(ip_address("192.0.2.10"), ip_address("2001:db8::10"))),
         engine=SimpleNamespace(state=State.MASTER),
+        now=lambda: 0.0,
+        services=SimpleNamespace(loop=None),
+        breaker=SimpleNamespace(around=lambda call: call),
         wanted=SimpleNamespace(link=SimpleNamespace(name="eth0", running=True)),
     )
     watch = route_watch.RouteWatch(group, lambda: None)
