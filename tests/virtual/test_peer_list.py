@@ -9,7 +9,7 @@ from carp_common.status.notes import has_fault, notes_of
 from carp_sidecar.group.peer_list import PeerListChecker
 from lab.hosts.sidecar import VIP6, group
 from lab.traffic.attacker import IPV4_HEADER
-from virtual.observe import logged, unicast_adverts, use_groups_of_operator, warns
+from virtual.observe import demotions, logged, unicast_adverts, use_groups_of_operator, warns
 
 GONE = "10.77.0.33"
 """The address that the others still list for host c."""
@@ -169,6 +169,35 @@ def test_an_unlisted_member_takes_part_in_a_failover(world):
     assert world.masters() == "b"
     b.stop()
     assert world.until(lambda: c.state == "MASTER", 10) < 0.1
+
+
+@pytest.mark.sampled(3)
+@pytest.mark.parametrize("event", ["death", "handover", "restart"])
+@pytest.mark.parametrize("advskews", [(100, 100, 100), (50, 150, 100)], ids=["equal", "preferred"])
+def test_a_host_that_was_taken_off_the_lists_does_not_get_the_address(world, advskews, event):
+    a, b, c = hosts = world.add_hosts(3)
+
+    def settings(host, *others):
+        return unicast(host, *(one.address for one in others if one is not host)) | {
+            "advskew": advskews[host.number - 1]
+        }
+
+    world.start_in_order(*(host.configure(settings(host, *hosts)) for host in hosts))
+    for host in a, b:
+        host.reload(settings(host, a, b))
+    world.run(20)
+    assert world.masters() in ("a", "b")
+    master, backup = (a, b) if a.state == "MASTER" else (b, a)
+    began = world.now
+    {"death": master.cut_power, "handover": lambda: master.request("handover"), "restart": master.stop}[event]()
+    world.run(30)
+    assert world.masters() == backup.name
+    assert sum(length for server, length in world.client()._periods(began) if server not in ("a", "b")) < 0.5
+    assert demotions(c) == {"unlisted": 1}
+    backup.reload(settings(backup, *hosts))
+    master.cut_power()
+    world.run(7)
+    assert demotions(c) == {}
 
 
 def test_a_member_gets_no_advert_twice_once_it_is_listed(world):
