@@ -61,6 +61,11 @@ class GuardianLink:
         self._hooks[group] = pid
         self._write_soon()
 
+    def beat(self) -> None:
+        """Show that the event loop runs. The guardian kills a sidecar that stops calling this."""
+        if self._connection:
+            self._connection.orders.beat()
+
     def allow_stop(self, for_s: float) -> None:
         """Ask the guardian not to kill this process in the next ``for_s`` seconds of a shutdown."""
         if self._connection:

@@ -9,7 +9,7 @@ is killed, the guardian does the following for each CARP group of which this hos
    meantime.
 3. It removes what the sidecar has left in the kernel.
 
-Then it starts the sidecar again.
+Then it starts the sidecar again. It kills a sidecar that hangs, with the same consequences.
 
 The guardian must use little memory. So it imports few modules, and it forks before the rest of the
 program is imported.
@@ -53,6 +53,12 @@ STOP_LIMIT_S = 8
 The sidecar can extend this while it waits for a successor to prepare, or for its hooks (the user's
 programs). Container runtimes kill everything after 10 s.
 """
+HANG_LIMIT_S = 60.0
+"""A sidecar whose event loop stands still for this long is killed, as by the pods' liveness probe.
+
+The backups have taken over long before, so this only brings the member back.
+"""
+HANG_POLL_S = 5.0
 FIRST_RESTART_DELAY_S = 0.1
 """The delay before the sidecar is restarted. It doubles with each further restart."""
 MAX_RESTART_DELAY_S = 10.0
@@ -67,6 +73,8 @@ _STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _HANDLED_SIGNALS = (*_STOP_SIGNALS, signal.SIGHUP, signal.SIGCHLD, signal.SIGALRM)
 _LENGTH = struct.Struct("=I")
 _DEADLINE = struct.Struct("=d")
+_HEARTBEAT_AT = 1 + 2 * BUFFER_SIZE
+_LOG_TIMEOUT_MS = 100
 _CARP = 112  # IP protocol
 _SO_SNDBUFFORCE = 32  # asm-generic/socket.h
 _SO_ATTACH_FILTER = 26
@@ -157,7 +165,7 @@ class CleanupStore:
     """
 
     def __init__(self) -> None:
-        self._memory = mmap.mmap(-1, 1 + 2 * BUFFER_SIZE + _DEADLINE.size)
+        self._memory = mmap.mmap(-1, _HEARTBEAT_AT + 1 + _DEADLINE.size)
 
     def write(self, cleanups: Iterable[Cleanup], tables: bytes, hooks: Iterable[int] = ()) -> bool:
         """Replace all instructions. Return False, and change nothing, if they do not fit.
@@ -174,6 +182,16 @@ class CleanupStore:
         self._memory[start + _LENGTH.size : start + _LENGTH.size + len(data)] = data
         self._memory[0] = buffer
         return True
+
+    def beat(self) -> None:
+        """Show the guardian that the sidecar's event loop runs."""
+        self._memory[_HEARTBEAT_AT] = 1
+
+    def take_heartbeat(self) -> bool:
+        """Return whether ``beat`` was called since the last call of this method."""
+        has_beaten = bool(self._memory[_HEARTBEAT_AT])
+        self._memory[_HEARTBEAT_AT] = 0
+        return has_beaten
 
     def allow_stop(self, until: float) -> None:
         """Make the guardian wait until the monotonic time ``until`` for the sidecar to stop.
@@ -237,7 +255,13 @@ def supervise() -> Connection:
         with guardian_end:
             sidecar = _Sidecar(pid, store)
             sidecar.wait(guardian_end)
-        released_groups = _clean_up(*store.read())
+        cleanups, tables, hooks = store.read()
+        if sidecar.has_hung:
+            # A successor has served for a minute. A bow-out would draw the virtual MAC back here.
+            for cleanup in cleanups:
+                cleanup.bow_outs = ()
+                cleanup.handover = None
+        released_groups = _clean_up(cleanups, tables, hooks)
         code = sidecar.exit_code()
         if sidecar.stopping:
             sys.exit(max(code, 0))  # After a request to stop, death by a signal is not a failure.
@@ -248,6 +272,8 @@ def supervise() -> Connection:
             sys.exit(code)  # systemd or the container runtime decides whether to restart.
         delay_s = _next_restart_delay_s(delay_s, lived_s=time.monotonic() - started)
         how = f"was killed by signal {-code}" if was_killed else f"failed with exit code {code}"
+        if sidecar.has_hung:
+            how = f"hung for {HANG_LIMIT_S:g} s and was killed"
         released = (
             f"; the addresses of {released_groups} group(s) were released"
             if released_groups
@@ -298,6 +324,9 @@ class _Sidecar:
 
     def __init__(self, pid: int, store: CleanupStore) -> None:
         self.stopping = False
+        self.has_hung = False
+        self._hung_s = 0.0
+        self._processor_s = 0.0
         self._pid = pid
         self._store = store
         self._status: int | None = None
@@ -325,12 +354,33 @@ class _Sidecar:
             wakeup.setblocking(False)
             signal.set_wakeup_fd(wakeup.fileno(), warn_on_full_buffer=False)
             signal.pthread_sigmask(signal.SIG_UNBLOCK, _HANDLED_SIGNALS)
-            # There is no timeout, because the guardian has nothing else to do.
-            while lifeline.fileno() not in dict(readable.poll()):
-                signals.recv(64)
+            while lifeline.fileno() not in (ready := dict(readable.poll(HANG_POLL_S * 1000))):
+                if ready:
+                    signals.recv(64)
+                elif not self.stopping:
+                    self._kill_if_hung()
             signal.pthread_sigmask(signal.SIG_BLOCK, _HANDLED_SIGNALS)
             signal.set_wakeup_fd(-1)
         signal.alarm(0)
+
+    def _kill_if_hung(self) -> None:
+        """Add up the time in which the sidecar could have run its event loop, and did not.
+
+        We count polls instead of reading the clock, so a pause of the whole machine counts as one
+        poll. A sidecar that waits for a processor, a disk or a debugger does not hang, and a new
+        one would wait too. So only the processor time counts, unless it sleeps or is stopped.
+        """
+        state, processor_s = _process_state(self._pid)
+        if self._store.take_heartbeat():
+            self._hung_s = 0.0
+        elif state in "ST":
+            self._hung_s += HANG_POLL_S
+        else:
+            self._hung_s += processor_s - self._processor_s
+        self._processor_s = processor_s
+        if self._hung_s >= HANG_LIMIT_S:
+            self.has_hung = True
+            self._send(signal.SIGKILL)
 
     def exit_code(self) -> int:
         """Return the sidecar's exit code, or minus the number of the signal that killed it."""
@@ -520,6 +570,20 @@ def _process_name(new: str = "") -> str:
     return ""
 
 
+def _process_state(pid: int) -> tuple[str, float]:
+    """Return the state of a process, as ``ps`` shows it, and its processor time so far."""
+    try:
+        with open(f"/proc/{pid}/stat") as stat:
+            fields = stat.read().rpartition(")")[2].split()
+        return fields[0], (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    except (OSError, IndexError):
+        return "S", 0.0
+
+
 def _log(message: str) -> None:
+    """Write a line to standard error. It is dropped if the reader of the log hangs."""
+    writable = select.poll()
+    writable.register(2, select.POLLOUT)
     with contextlib.suppress(OSError):
-        os.write(2, f"carp-guardian: {message}\n".encode())
+        if writable.poll(_LOG_TIMEOUT_MS):
+            os.write(2, f"carp-guardian: {message}\n".encode())

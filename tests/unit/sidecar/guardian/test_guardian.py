@@ -88,6 +88,53 @@ time.sleep(60)
     assert time.monotonic() - began >= max(1, successor_s)
 
 
+QUICK_HANG = {"HANG_LIMIT_S": 0.2, "HANG_POLL_S": 0.05}
+
+
+@pytest.mark.parametrize("hang", ["time.sleep(60)", "os.kill(os.getpid(), signal.SIGSTOP)", "while True: pass"])
+def test_a_sidecar_that_hangs_is_killed_and_started_again(hang):
+    with supervised(f"guardian.orders.beat()\n{hang}", STOP_LIMIT_S=1, **QUICK_HANG) as guardian:
+        lines = [guardian.stderr.readline() for _ in range(2)]
+        guardian.terminate()
+        assert guardian.wait(TIMEOUT_S) == 0
+    assert all("the sidecar hung for 0.2 s and was killed; it starts again" in line for line in lines)
+
+
+@pytest.mark.parametrize(
+    "state, used_s, beats_every, polls",
+    [("S", 0, 0, 12), ("R", 5, 0, 12), ("R", 0.5, 0, 120), ("D", 0, 0, None), ("S", 0, 11, None)],
+    ids=["asleep", "in a loop", "starved", "waits for a disk", "slow"],
+)
+def test_only_the_time_in_which_the_sidecar_could_have_run_counts_as_a_hang(
+    monkeypatch, state, used_s, beats_every, polls
+):
+    """A pause of the whole machine is one poll, however long it lasts."""
+    store, signals = CleanupStore(), []
+    sidecar = supervisor._Sidecar(0, store)
+    monkeypatch.setattr(sidecar, "_send", signals.append)
+    for poll in range(1, 500):
+        monkeypatch.setattr(supervisor, "_process_state", lambda _, total_s=poll * used_s: (state, total_s))
+        if beats_every and poll % beats_every == 0:
+            store.beat()
+        sidecar._kill_if_hung()
+        if signals:
+            break
+    assert (poll if signals else None) == polls
+
+
+def test_a_log_that_blocks_delays_no_restart(tmp_path):
+    crashes_once = f"""
+if os.path.exists({str(tmp_path / "crashed")!r}):
+    os._exit(7)
+os.mkdir({str(tmp_path / "crashed")!r})
+import fcntl
+os.write(2, bytes(fcntl.fcntl(2, fcntl.F_GETPIPE_SZ)))
+os.kill(os.getpid(), signal.SIGKILL)
+"""
+    with supervised(crashes_once) as guardian:
+        assert guardian.wait(TIMEOUT_S) == 7
+
+
 def test_a_reload_that_comes_while_the_sidecar_starts_waits_until_it_can_be_done() -> None:
     sidecar = """
 print("up", file=sys.stderr, flush=True)

@@ -132,6 +132,23 @@ def test_a_full_log_pipe_blocks_no_caller() -> None:
     assert sum(int(line.split()[0]) for line in lost) + text.count('"number"') == 5000
 
 
+def test_a_new_level_and_format_do_not_wait_for_a_reader_that_hangs() -> None:
+    read_end, write_end = os.pipe()
+    with open(read_end) as reader, open(write_end, "w") as stream:
+        handler = configure("json", "info", stream=stream)
+        log_event(LOGGER, logging.INFO, "x" * 200_000)
+        os.read(read_end, 1)  # The writer now has the lock of the stream.
+        reload = threading.Thread(target=lambda: configure("text", "debug", stream=stream), daemon=True)
+        reload.start()
+        reload.join(10)
+        has_hung = reload.is_alive()
+        reader.readline()
+        assert not has_hung
+        log_event(LOGGER, logging.DEBUG, "afterwards")
+        assert reader.readline().endswith("DEBUG   afterwards\n")
+        handler.close()
+
+
 def test_a_reader_that_has_gone_is_no_error() -> None:
     read_end, write_end = os.pipe()
     os.close(read_end)
