@@ -51,6 +51,9 @@ class Socket:
     def is_readable(self):
         return bool(self._queue)
 
+    def fileno(self):
+        return 0 if self in self.kernel.sockets else -1
+
     def setsockopt(self, *_):
         pass
 
@@ -147,6 +150,8 @@ class UdpSocket(Socket):
 
     A datagram to a closed port causes an ICMP error, which a connected socket reports.
     """
+
+    type = socket.SOCK_DGRAM
 
     port = 0
     peer = None
