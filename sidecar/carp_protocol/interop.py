@@ -5,7 +5,7 @@ This concerns only Compatible mode. Each warning states the cause and the remedy
 
 from collections.abc import Iterator
 
-from carp_protocol.election.rules import DEMOTED_ADVSKEW
+from carp_protocol.election.rules import DEMOTED_ADVBASE_FACTOR, DEMOTED_ADVSKEW
 from carp_protocol.packets.messages import MasterSeen
 from carp_protocol.settings.config import Dialect, GroupConfig, MacAddress, Mode, PeerMode
 
@@ -64,10 +64,9 @@ def _freebsd_network_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
 
 
 def _freebsd_election_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
-    """Yield warnings about the priority and preemption.
+    """Yield warnings about the priority.
 
-    FreeBSD expresses a demotion only as a higher advskew. A backup therefore reacts to a demotion
-    only if it preempts and has a lower advskew.
+    FreeBSD expresses a demotion only as a higher advskew, so a backup needs a lower one.
     """
     may_be_master = config.priority > 0
     if may_be_master and config.advskew >= DEMOTED_ADVSKEW:
@@ -76,15 +75,6 @@ def _freebsd_election_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]
             "take over from it"
         )
         yield "advskew", f"{cause}; choose an advskew below {DEMOTED_ADVSKEW}"
-    if config.health_checks and not config.preemption.enabled:
-        cause = "a failing health check moves the addresses only to a member that preempts"
-        yield (
-            "preemption",
-            (
-                f"{cause}; write preemption = {{ enabled = true }}, and on a BSD set "
-                "net.inet.carp.preempt=1"
-            ),
-        )
 
 
 def _openbsd_warnings(config: GroupConfig) -> Iterator[tuple[str, str]]:
@@ -106,7 +96,12 @@ def rank_warnings(config: GroupConfig, master: MasterSeen) -> Iterator[str]:
     """
     advbase = round(config.advertisement_interval_s)
     master_rank = master.rank
-    if master_rank.advbase != advbase:
+    if master_rank.advbase == DEMOTED_ADVBASE_FACTOR * advbase:
+        yield (
+            f"{master.source} has the advbase {master_rank.advbase} and this host {advbase}: "
+            "unless it is a demoted kubecarp, give all members the same advertisement interval"
+        )
+    elif master_rank.advbase != advbase:
         yield (
             f"{master.source} has the advbase {master_rank.advbase} and this host {advbase}: give "
             "all members the same advertisement interval"

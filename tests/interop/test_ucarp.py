@@ -116,6 +116,17 @@ def test_preempting_ucarp_takes_over_from_a_worse_kubecarp(lab: Lab) -> None:
     wait_master(lab, "b", "a")
 
 
+@pytest.mark.slow
+def test_ucarp_without_preemption_takes_over_from_a_demoted_kubecarp(lab: Lab) -> None:
+    master, backup = kubecarp(lab, "a"), ucarp(lab, "b", advskew=200)
+    master.start().wait_state("MASTER", UCARP_TIMEOUT_S)
+    backup.start()
+    backup.wait_state("BACKUP")
+    master.request("demote")
+    backup.wait_state("MASTER", UCARP_TIMEOUT_S)
+    wait_master(lab, "b", "a")
+
+
 @pytest.mark.acceptance
 def test_adverts_with_a_wrong_password_are_rejected(lab: Lab) -> None:
     ours = kubecarp(lab, "a", advskew=50).start()

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from carp_protocol.election.rules import own_rank
 from carp_protocol.fitness import Fitness
-from carp_protocol.settings.config import Authentication, Dialect, GroupConfig, Mode
+from carp_protocol.settings.config import Authentication, Dialect, GroupConfig, Mode, Preemption
 
 
 def successor(
@@ -17,6 +17,8 @@ def successor(
     mode: Mode = Mode.STRICT,
     dialect: Dialect = Dialect.COMMON,
     fitness: Mapping[str, Fitness] | None = None,
+    *,
+    preempts: bool = False,
 ) -> str:
     """Return the name of the best backup, or "" if there is none.
 
@@ -26,19 +28,24 @@ def successor(
     """
     levels = {node: node_fitness.level for node, node_fitness in (fitness or {}).items()}
     ranks = {
-        node: (levels.get(node, 0), _advertised_rank(demotion, advskew, mode, dialect), node)
-        for node, (demotion, advskew) in waiting.items()
+        node: (levels.get(node, 0), _advertised_rank(*settings, mode, dialect, preempts), node)
+        for node, settings in waiting.items()
     }
     return min(ranks, key=ranks.__getitem__, default="")
 
 
 @functools.lru_cache(maxsize=4096)
-def _advertised_rank(demotion: int, advskew: int, mode: Mode, dialect: Dialect) -> tuple[int, int]:
+def _advertised_rank(
+    demotion: int, advskew: int, mode: Mode, dialect: Dialect, preempts: bool
+) -> tuple[int, int]:
     """Return the demotion and the advskew that a member with these settings puts in its adverts."""
-    authentication = Authentication(mode=mode, dialect=dialect)
-    rank = own_rank(
-        GroupConfig(name="", vhid=1, addresses=(), advskew=advskew, authentication=authentication),
-        demotion,
-        sender_id=0,
+    config = GroupConfig(
+        name="",
+        vhid=1,
+        addresses=(),
+        advskew=advskew,
+        authentication=Authentication(mode=mode, dialect=dialect),
+        preemption=Preemption(enabled=preempts),
     )
+    rank = own_rank(config, demotion, sender_id=0)
     return rank.demotion, rank.advskew

@@ -11,7 +11,6 @@ are still here, the message states the condition under which they move.
 from collections.abc import Iterator, Mapping
 
 from carp_common.status.sidecar import GroupStatus
-from carp_protocol.election.rules import DEMOTED_ADVSKEW
 
 _MAX_LISTED_ADDRESSES = 3
 
@@ -73,10 +72,9 @@ def _effect(group: GroupStatus) -> str:
         return f"{addresses} will move to another member, and no host will answer if there is none"
     is_less_demoted = f"is demoted by less than {total}"
     if group["mode"] == "Compatible":
-        advskew = max(group["advskew"], min(DEMOTED_ADVSKEW, group["advskew"] + total))
         return (
-            f"{addresses} will move if another member has preemption and an advskew below {advskew}"
-            f" (with the dialect OpenBSD: if it {is_less_demoted})"
+            f"{addresses} will move if another member's advskew is below the one that this host "
+            f"sends now (with the dialect OpenBSD: if it {is_less_demoted})"
         )
     if any(peer["demotion"] < total for peer in group["peers"]):
         return (

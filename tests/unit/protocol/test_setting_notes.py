@@ -52,7 +52,6 @@ def unicast(peer):
         ("preemption.delay", {"preemption": {"delay": "5s"}}, {"preemption": {"delay": "5s", "enabled": True}}),
         ("preemption.enabled", {"priority": 0, "preemption": {"enabled": True}}, {"priority": 1}),
         ("routes", {"priority": 0, "routes": ["default via 192.0.2.254"]}, {"priority": 1}),
-        ("demotion", COMPATIBLE | {"demotion": 10}, {"preemption": {"enabled": True}}),
         ("detection", COMPATIBLE | {"detection": "Probe", "addresses": [VIP, "fe80::1"]}, {"addresses": [VIP]}),
         ("fence", {"fence": "Auto", "advertisement_interval": "20ms"}, {"advertisement_interval": "50ms"}),
         ("addresses", {"addresses": ["fe80::1"]}, {"interface": "eth0"}),

@@ -442,7 +442,8 @@ def test_successor_goes_by_what_members_say_in_their_mode() -> None:
     waiting = {"demoted": (128, 0), "worse": (0, 200)}
     assert successor(waiting) == "worse"
     assert successor(waiting, Mode.COMPATIBLE, Dialect.OPENBSD) == "worse"
-    assert successor(waiting, Mode.COMPATIBLE, Dialect.COMMON) == "demoted", (
+    assert successor(waiting, Mode.COMPATIBLE, Dialect.COMMON) == "worse"
+    assert successor(waiting, Mode.COMPATIBLE, Dialect.COMMON, preempts=True) == "demoted", (
         "there demotion raises the advskew: 128 is better than 200"
     )
     assert successor({}) == ""

@@ -28,8 +28,7 @@ def effects(before, after, named="web"):
         (master(total=1, peers=[]), "will probably stay here"),
         (master(total=5, peers=[{"demotion": 5}]), "knows no member that is demoted by less than 5"),
         (master(excluded=True, state="HANDOVER"), "no host will answer if there is none"),
-        (master(total=7, mode="Compatible"), "has preemption and an advskew below 107"),
-        (master(total=200, mode="Compatible"), "an advskew below 240"),
+        (master(total=7, mode="Compatible"), "advskew is below the one that this host sends now"),
         (group_status("web"), "has moved to 172.27.27.2"),
     ],
 )
