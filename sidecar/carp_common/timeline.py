@@ -1,20 +1,20 @@
 """Reconstructs the last failover of a CARP group from the logs of its members.
 
 In a failover, a backup takes over the virtual addresses because the periodic packets (*adverts*) of
-the master have stopped, or the master leaves. The daemon on each member logs one record per line,
-as JSON or as text. Only the records about the group are used. The rest is skipped, because other
-programs may write to the same log. Each timestamp comes from the clock of the member that logged
-it. The text format names no time zone, so we assume that of this host.
+the master have stopped, or the master leaves. ``log_lines.py`` finds the records in the lines of
+each member. Only the records about the group are used. The rest is skipped, because other programs
+may write to the same log. Each timestamp comes from the clock of the member that logged it. The
+text format names no time zone, so we assume that of this host.
 """
 
 import contextlib
-import json
 import math
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
+
+from carp_common.log_lines import record_in, source_of
 
 # A failover's timeline starts _BEFORE_S before the last advert of the old master, and ends _AFTER_S
 # after the takeover.
@@ -23,8 +23,7 @@ _AFTER_S = 5.0
 _RACE_S = 1.0
 """A member that steps down this soon after its takeover has lost a race with another backup."""
 _WITHOUT_ADDRESSES = ("BACKUP", "INIT")
-_TEXT_START = re.compile(r"(?P<time>\d{4}-\d\d-\d\d [\d:.]{12}) [A-Z]+ +(?P<group>\S+): ")
-_TEXT_FIELD = re.compile(r" (\w+)=(\S+)")
+_TRANSITION_FIELDS = ("from", "to", "reason", "master", "predecessor", "silent_s", "asked_s")
 _EVENTS = frozenset(
     {
         "address-conflict",
@@ -92,16 +91,74 @@ def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | N
 
     ``logs`` maps the name of each member to the lines of its log.
     """
-    records = [record for member, lines in logs.items() for record in _parse(group, member, lines)]
-    records.sort(key=lambda record: record.time)
-    move = _last_move(records, is_one_log=len(logs) == 1)
+    history = History(group)
+    for member, lines in logs.items():
+        history.read(member, lines)
+    return history.last_failover()
+
+
+class History:
+    """Collects the events of one group from logs. It keeps no lines, so a log may have any size."""
+
+    def __init__(self, group: str) -> None:
+        self.groups: set[str] = set()
+        """The names of all groups that have events in the logs."""
+        self._group = group
+        self._records: dict[str, list[_Record]] = {}
+        """The records of each member."""
+        self._shared_fields: dict[str, dict[str, Any]] = {}
+        """Equal events share their fields, because a flapping check can fill a whole log."""
+
+    def read(self, name: str, lines: Iterable[str]) -> bool:
+        """Add the log of the member ``name``, and return whether kubecarp has written any of it.
+
+        If the lines name several hosts or pods as their source, each of those is a member.
+        """
+        is_understood = False
+        by_source: dict[str, list[tuple[float, dict[str, Any]]]] = {}
+        for line in lines:
+            if (is_understood and "event" not in line) or not (fields := record_in(line)):
+                continue
+            is_understood = True
+            if "event" in fields and "group" in fields:
+                self.groups.add(str(fields["group"]))
+            with contextlib.suppress(KeyError, TypeError, ValueError):
+                # An event "host" reports a node as dead or back, and concerns all groups.
+                event = fields["event"]
+                if event == "host" or (fields["group"] == self._group and event in _EVENTS):
+                    time = datetime.fromisoformat(fields["time"]).timestamp()
+                    by_source.setdefault(source_of(line), []).append((time, self._needed(fields)))
+        if len(by_source.keys() - {""}) < 2:
+            self._records.setdefault(name, [])
+        for source, events in by_source.items():
+            member = source if source and len(by_source.keys() - {""}) > 1 else name
+            records = self._records.setdefault(member, [])
+            records += (_Record(time, member, fields) for time, fields in events)
+        return is_understood
+
+    def _needed(self, fields: dict[str, Any]) -> dict[str, Any]:
+        names = ("event", "msg", *(_TRANSITION_FIELDS if fields["event"] == "transition" else ()))
+        needed = {name: fields[name] for name in names if name in fields}
+        return self._shared_fields.setdefault(repr(needed), needed)
+
+    def last_failover(self) -> Failover | None:
+        """Return the last failover in the logs that were read, or None if they contain none."""
+        records = [record for of_member in self._records.values() for record in of_member]
+        records.sort(key=lambda record: record.time)
+        return _last_failover(self._group, list(self._records), records)
+
+
+def _last_failover(
+    group: str, members: Sequence[str], records: Sequence[_Record]
+) -> Failover | None:
+    move = _last_move(records, is_one_log=len(members) == 1)
     if move is None:
         return None
     events = list(_detection_events(move))
     earliest_s = min((event.after_s for event in events), default=0.0) - _BEFORE_S
     # The records around the takeover become events. Earlier records only show in which state each
     # member was when the timeline begins.
-    states = dict.fromkeys(logs, "")
+    states = dict.fromkeys(members, "")
     for time, member, fields in records:
         state = str(fields.get("to", "")) if fields["event"] == "transition" else ""
         after_s = time - move.time
@@ -118,38 +175,6 @@ def last_failover(group: str, logs: Mapping[str, Iterable[str]]) -> Failover | N
         return Failover(group, began, move.member, reason, tuple(events), states)
     successor = str(move.fields.get("master") or "")
     return Failover(group, began, successor, reason, tuple(events), states, move.member)
-
-
-def groups_in(lines: Iterable[str]) -> set[str]:
-    """Return the names of the groups that appear in a log."""
-    return {str(fields["group"]) for fields in map(_fields, lines) if "group" in fields}
-
-
-def _fields(line: str) -> dict[str, Any]:
-    """Parse a log line in the JSON or the text format. Returns {} for any other line."""
-    prefix, brace, rest = line.partition("{")  # A container runtime may have prefixed a timestamp.
-    fields: dict[str, Any] = {}
-    with contextlib.suppress(ValueError, RecursionError):
-        if start := _TEXT_START.search(prefix):
-            message, is_event, pairs = line[start.end() :].rpartition("  event=")
-            if is_event:
-                for name, value in _TEXT_FIELD.findall(f" event={pairs}"):
-                    fields[name] = float(value) if name.endswith("_s") else value
-                fields |= start.groupdict() | {"msg": message}
-        else:
-            fields = json.loads(brace + rest)
-    return fields
-
-
-def _parse(group: str, member: str, lines: Iterable[str]) -> Iterator[_Record]:
-    """Yield the records about the group, and those that report a host as dead or back."""
-    for fields in map(_fields, lines):
-        try:
-            event = fields["event"]
-            if event == "host" or (fields["group"] == group and event in _EVENTS):
-                yield _Record(datetime.fromisoformat(fields["time"]).timestamp(), member, fields)
-        except (KeyError, TypeError, ValueError):
-            continue
 
 
 def _last_move(records: Sequence[_Record], *, is_one_log: bool) -> _Record | None:

@@ -8,19 +8,24 @@ Files may be in UTF-8, UTF-16 or UTF-32, with any line endings. Outside of keys,
 valid UTF-8 is read as Windows-1252.
 """
 
+import contextlib
 import errno
+import io
 import os
 import select
 import stat
 import sys
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 from carp_common.output import shell_quote
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.settings.user_text import to_text
+from carp_protocol.settings.user_text import to_text, wide_encoding
 
 MB = 1024 * 1024
 _CHUNK_BYTES = 64 * 1024
+_GZIP_MAGIC = b"\x1f\x8b"
 _WRITER_TIMEOUT_S = 0.25
 """How long we wait for a program to open the other end of a named pipe."""
 _SILENCE_S = 300.0
@@ -54,11 +59,10 @@ class UnreadableFile(BadFile):
     """A file cannot be opened or read, as opposed to having invalid content."""
 
 
-def read_text(path: str, limit: int, *, stdin: bool = False, damaged: bool = False) -> str:
+def read_text(path: str, limit: int, *, stdin: bool = False) -> str:
     """Return the text of a file of at most ``limit`` bytes. Raises BadFile.
 
-    With ``stdin``, the path ``-`` means standard input. With ``damaged``, bytes that cannot be
-    decoded are tolerated, as is useful for logs.
+    With ``stdin``, the path ``-`` means standard input.
     """
     if stdin and path == "-":
         data = sys.stdin.buffer.read(limit + 1)
@@ -66,7 +70,7 @@ def read_text(path: str, limit: int, *, stdin: bool = False, damaged: bool = Fal
     else:
         data, _ = read_bytes(path, limit)
     try:
-        return to_text(data, damaged=damaged)
+        return to_text(data)
     except ValueError as error:
         raise BadFile(path, str(error)) from error
 
@@ -78,18 +82,71 @@ def read_bytes(
 
     ``if_missing`` is the advice that the error message gives if the path cannot be opened.
     """
+    data = bytearray()
+    with _opened(path, if_missing) as descriptor:
+        _check_size(path, os.fstat(descriptor).st_size, limit)
+        for chunk in _chunks(descriptor):
+            data += chunk
+            _check_size(path, len(data), limit)
+        return bytes(data), _mode(descriptor)
+
+
+def read_log(path: str) -> Iterator[str]:
+    """Yield the lines of a log of any size, which may be compressed with gzip. Raises BadFile.
+
+    The path ``-`` means standard input. Bytes that cannot be decoded are replaced, because a log
+    may have zeros and half a character where the power failed. A very long line comes in parts.
+    """
+    import gzip  # The daemon imports this module, and never reads a log.
+    import zlib
+
+    with contextlib.ExitStack() as stack:
+        if path == "-":
+            chunks = iter(lambda: sys.stdin.buffer.read(_CHUNK_BYTES), b"")
+        else:
+            chunks = _chunks(stack.enter_context(_opened(path, "give the right path")))
+        stream: Any = io.BufferedReader(_Chunks(chunks), _CHUNK_BYTES)
+        try:
+            if stream.peek().startswith(_GZIP_MAGIC):
+                stream = gzip.GzipFile(fileobj=stream)
+            encoding = wide_encoding(stream.peek(_CHUNK_BYTES)) or "utf-8"
+            text = io.TextIOWrapper(stream, encoding, "replace")
+            yield from iter(lambda: text.readline(MB), "")
+        except (EOFError, gzip.BadGzipFile, zlib.error) as error:
+            advice = "copy it again, or pass what `zcat` can read of it"
+            raise BadFile(path, f"is compressed, but cut short or damaged; {advice}") from error
+
+
+class _Chunks(io.RawIOBase):
+    """A binary stream of the chunks that an iterator yields."""
+
+    def __init__(self, chunks: Iterator[bytes]) -> None:
+        self._chunks = chunks
+        self._rest = b""
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        chunk = self._rest or next(self._chunks, b"")
+        size = min(len(buffer), len(chunk))
+        buffer[:size] = chunk[:size]
+        self._rest = chunk[size:]
+        return size
+
+
+@contextlib.contextmanager
+def _opened(path: str, if_missing: str) -> Iterator[int]:
+    """Open a file or a pipe. Errors in opening it and in the ``with`` block become BadFile."""
     try:
         # We check the file type first, because merely opening a device can have side effects. For
         # example, /dev/watchdog would restart the host.
-        status = os.stat(path)
-        kind = _UNSUPPORTED_TYPES.get(stat.S_IFMT(status.st_mode))
+        kind = _UNSUPPORTED_TYPES.get(stat.S_IFMT(os.stat(path).st_mode))
         if kind and str(Path(path).resolve()) != os.devnull and path != "/dev/stdin":
             raise UnreadableFile(path, f"cannot be read: it is {kind}; give the path of a file")
-        _check_size(path, status.st_size, limit)
         descriptor = os.open(path, _OPEN_FLAGS)
         try:
-            data = _read_all(descriptor, limit)
-            mode = _mode(descriptor)
+            yield descriptor
         finally:
             os.close(descriptor)
     except PermissionError as error:
@@ -102,8 +159,6 @@ def read_bytes(
         raise UnreadableFile(
             path, "cannot be read: a path cannot have such characters here; give the right path"
         ) from error
-    _check_size(path, len(data), limit)
-    return bytes(data), mode
 
 
 def _check_size(path: str, size: int, limit: int) -> None:
@@ -115,12 +170,11 @@ def _check_size(path: str, size: int, limit: int) -> None:
         )
 
 
-def _read_all(descriptor: int, limit: int) -> bytearray:
-    """Read until the end of the file, or until there are more than ``limit`` bytes."""
+def _chunks(descriptor: int) -> Iterator[bytes]:
+    """Yield the content of a file or a pipe in chunks."""
     is_pipe = stat.S_ISFIFO(os.fstat(descriptor).st_mode)
     has_writer = not is_pipe or _readable(descriptor, _WRITER_TIMEOUT_S)
-    data = bytearray()
-    while len(data) <= limit:
+    while True:
         try:
             chunk = os.read(descriptor, _CHUNK_BYTES)
         except BlockingIOError:
@@ -132,10 +186,10 @@ def _read_all(descriptor: int, limit: int) -> bytearray:
             continue
         if not chunk:
             break
-        data += chunk
-    if not data and not has_writer:
+        has_writer = True
+        yield chunk
+    if not has_writer:
         raise OSError(errno.ENXIO, "it is a pipe that no program writes to")
-    return data
 
 
 def _readable(descriptor: int, timeout_s: float) -> bool:

@@ -1,16 +1,17 @@
 """The command ``carp-sidecar timeline``, which shows the last failover from the members' logs."""
 
+import re
 import socket
 import subprocess
 import sys
 from argparse import Namespace
-from itertools import chain
+from collections.abc import Sequence
 from pathlib import Path
 
 from carp_common.output import printable, write_document
-from carp_common.timeline import Failover, groups_in, last_failover
+from carp_common.timeline import Failover, History
 from carp_common.timeline_page import timeline_page
-from carp_common.user_files import MB, BadFile, read_text
+from carp_common.user_files import BadFile, read_log
 from carp_sidecar.console.client import CommandFailed
 from carp_sidecar.console.tables import format_table
 
@@ -22,27 +23,29 @@ _JOURNAL_COMMAND = (
     "--lines=100000",
 )
 _JOURNAL_TIMEOUT_S = 60.0
-_MAX_LOG_BYTES = 128 * MB
+_LOG_SUFFIX = re.compile(r"((\.log|(?<=syslog)|(?<=messages))([.-][\d-]+)?)?(\.gz)?$")
+"""The end of the name of a log, with the number or the date that logrotate adds."""
+_NOT_UNDERSTOOD = (
+    "has no line that kubecarp has written; save the log with "
+    "`journalctl -u carp-sidecar -o cat` or `kubectl logs`, as plain text or with gzip"
+)
+_EMPTY_JOURNAL = (
+    "the journal has no lines of carp-sidecar that this user may read; "
+    "run the command as root, or name the log files of the members"
+)
 
 
 def timeline(arguments: Namespace) -> int:
     """Print the last failover of a group, and return the exit code. Raises CommandFailed."""
-    # Each member is named after its log file, or after the whole path if that is ambiguous.
-    names = [Path(name).name.removesuffix(".log") for name in arguments.logs]
-    if len(set(names)) < len(names):
-        names = arguments.logs
+    history = History(arguments.group)
     if arguments.logs:
-        logs = dict(zip(names, map(_read, arguments.logs), strict=True))
-    else:
-        logs = {socket.gethostname(): _read_journal()}
-    failover = last_failover(arguments.group, logs)
+        _read_logs(history, arguments.logs)
+    elif not history.read(socket.gethostname(), _read_journal()):
+        raise CommandFailed(_EMPTY_JOURNAL)
+    failover = history.last_failover()
     if failover is None:
         where = ", ".join(arguments.logs) or "the journal"
-        raise CommandFailed(
-            _explain_no_failover(
-                arguments.group, where, groups_in(chain.from_iterable(logs.values()))
-            )
-        )
+        raise CommandFailed(_explain_no_failover(arguments.group, where, history.groups))
     if arguments.output == "html":
         write_document(timeline_page(failover))
     else:
@@ -72,11 +75,24 @@ def _lines(failover: Failover) -> list[str]:
     return [title, "", *format_table(("     TIME", "MEMBER", "EVENT"), rows)]
 
 
-def _read(name: str) -> list[str]:
-    try:
-        return read_text(name, _MAX_LOG_BYTES, stdin=True, damaged=True).split("\n")
-    except BadFile as error:
-        raise CommandFailed(f"{name} {error.sentence}") from error
+def _read_logs(history: History, paths: Sequence[str]) -> None:
+    """Read the files, and name those in which no line was understood. Raises CommandFailed."""
+    # Each member is named after its log files, or after their whole path if that is ambiguous.
+    stems = {path: _LOG_SUFFIX.sub("", path, count=1) for path in paths}
+    names = {stem: Path(stem).name or stem for stem in stems.values()}
+    is_ambiguous = len(set(names.values())) < len(names)
+    problems = []
+    for path, stem in stems.items():
+        try:
+            if not history.read(stem if is_ambiguous else names[stem], read_log(path)):
+                problems.append(f"{'standard input' if path == '-' else path} {_NOT_UNDERSTOOD}")
+        except BadFile as error:
+            raise CommandFailed(f"{path} {error.sentence}") from error
+    has_failed = len(problems) == len(stems)
+    for problem in problems[:-1] if has_failed else problems:
+        sys.stderr.write(f"carp-sidecar: {printable(problem)}\n")
+    if has_failed:
+        raise CommandFailed(problems[-1])
 
 
 def _read_journal() -> list[str]:
@@ -98,9 +114,4 @@ def _read_journal() -> list[str]:
         ) from None
     if process.returncode:
         raise CommandFailed(f"journalctl failed: {process.stderr.strip()}")
-    if not process.stdout.strip():
-        raise CommandFailed(
-            "the journal has no lines of carp-sidecar that this user may read; "
-            "run the command as root, or name the log files of the members"
-        )
     return process.stdout.splitlines()
