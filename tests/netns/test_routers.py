@@ -1,5 +1,6 @@
 """What routers do besides forwarding: router advertisements, a firewall, dialing, and a third network."""
 
+import socket
 import time
 import tomllib
 
@@ -8,7 +9,7 @@ import pytest
 from lab.documentation import ROOT
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
-from lab.hosts.routers import INSIDE, OUTSIDE, PROVIDER, Gateway, start_kubecarp, wire
+from lab.hosts.routers import INSIDE, OUTSIDE, PROVIDER, WAN_HOST, Gateway, start_kubecarp, wire
 from lab.hosts.sidecar import STEADY, Sidecar, group, hand_over
 from lab.released import LAST_RELEASE, unpack
 
@@ -58,6 +59,33 @@ def wait_new_advertisement(lab):
     client = lab.client.namespace
     client.run("ip", "-6", "route", "flush", "proto", "ra")
     wait_until(lambda: "via fe80::10 " in client.run("ip", "-6", "route", "show", "default"), 20, "a route", 0.2)
+
+
+def knows_connection(gateway):
+    return gateway.host.namespace.run("conntrack", "-L", "-p", "tcp", "--dport", "80", check=False).count("ESTABLISHED")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("conntrackd")
+@pytest.mark.parametrize("late", ["link", "address"])
+def test_a_rebooted_router_gets_the_connections_although_its_network_comes_late(late):
+    with Lab() as lab:
+        first, second = gateways = [Gateway(lab, host) for host in wire(lab)]
+        start_kubecarp(*gateways, **STEADY)
+        with (
+            lab["provider"].namespace.call(socket.create_server, (WAN_HOST, 80)),
+            lab.client.namespace.call(socket.create_connection, (WAN_HOST, 80), 10),
+        ):
+            wait_until(lambda: knows_connection(second), 20, "the backup has the connection", 0.2)
+            second.sidecar.stop()
+            host = second.host
+            lab.unplug(host, "eth0") if late == "link" else host.namespace.ip("address del 10.0.0.3/24 dev eth0")
+            second.forget_connections()
+            second.sidecar.start()
+            time.sleep(3)  # conntrackd has asked for the connections by now, or has failed to bind.
+            lab.plug(host, "eth0") if late == "link" else host.namespace.ip("address add 10.0.0.3/24 dev eth0")
+            wait_until(lambda: knows_connection(second), 20, "the backup has the connection again", 0.2)
+            assert first.addresses == [INSIDE, OUTSIDE]
 
 
 @pytest.mark.slow
