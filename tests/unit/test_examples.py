@@ -56,6 +56,11 @@ def service() -> dict[str, Any]:
     return found
 
 
+def test_the_commands_that_each_docker_host_runs_create_no_key():
+    first_host, each_host, *_ = code_blocks("examples/docker/README.md", "Run kubecarp with Docker or Podman")
+    assert ("kubecarp key" in first_host, "kubecarp key" in each_host) == (True, False)
+
+
 def routers(folder: Path) -> tuple[SidecarConfig, SidecarConfig]:
     """Both routers of the sample."""
     first, second = (load(str(with_key(EXAMPLES / "routers" / f"router-00{number}.toml", folder))) for number in (2, 3))
