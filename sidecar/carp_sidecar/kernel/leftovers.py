@@ -172,4 +172,4 @@ def parked_removals(
 
 
 def _removal(entry: Address) -> bytes:
-    return encode_address_del(entry.index, ip_address(entry.address))
+    return encode_address_del(entry.index, ip_address(entry.address), entry.prefix)

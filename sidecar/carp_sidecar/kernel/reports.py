@@ -10,7 +10,7 @@ import struct
 
 from carp_common.kernel import netlink
 from carp_sidecar.kernel.links import Address, Link
-from carp_sidecar.kernel.requests import Sysctl
+from carp_sidecar.kernel.requests import METRIC_CARP, PROTOCOL_CARP, Sysctl
 
 DECODE_ERRORS = (struct.error, LookupError, ValueError)
 """The exceptions that these functions raise for a truncated or incomplete message."""
@@ -41,6 +41,7 @@ _UPPER_DEVICE_KINDS = ("bridge", "bond", "team")
 _IFA_ADDRESS = 1
 _IFA_LOCAL = 2
 _IFA_FLAGS = 8
+_IFA_RT_PRIORITY = 9
 _IFA_PROTO = 11
 _VERSIONS = {socket.AF_INET: 4, socket.AF_INET6: 6}
 
@@ -107,7 +108,11 @@ def address_of(message: bytes) -> Address | None:
         prefix=prefix,
         family=_VERSIONS[family],
         flags=_number(fields, _IFA_FLAGS) or flags,
-        protocol=fields.get(_IFA_PROTO, b"\0")[0],
+        protocol=(
+            PROTOCOL_CARP
+            if _number(fields, _IFA_RT_PRIORITY) == METRIC_CARP
+            else fields.get(_IFA_PROTO, b"\0")[0]
+        ),
         has_peer=fields.get(_IFA_ADDRESS, packed) != packed,
     )
 
