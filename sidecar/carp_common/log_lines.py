@@ -24,6 +24,8 @@ _decode = json.JSONDecoder().raw_decode
 
 def record_in(line: str) -> dict[str, Any]:
     """Return the fields of the record in a line, or {} if it has none. Each record has a time."""
+    # A web page turns spaces into non-breaking ones, and a power cut leaves zeros.
+    line = line.replace("\xa0", " ").replace("\0", "")
     try:
         if quoted := _QUOTED.search(line):
             line, _ = _decode(line, quoted.end())

@@ -34,7 +34,8 @@ FORMS = WITH_SOURCE | {
     "verbose": lambda line, _: f"Sun 2026-03-01 12:00:05.000001 UTC [s=1]\n    MESSAGE={line}",
     "Docker": lambda line, _: json.dumps({"log": f"{line}\n", "stream": "stdout", "time": "2026-03-01T12:00:05Z"}),
     "colour": lambda line, _: f"\x1b[33m{line}\x1b[0m",
-    "power cut": lambda line, _: "\0" * 99 + line,
+    "power cut": lambda line, _: "\0" * 99 + line + "\0",
+    "web page": lambda line, _: line.replace(" ", "\xa0"),
 }
 
 
