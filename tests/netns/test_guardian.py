@@ -99,6 +99,19 @@ def test_clients_do_not_notice_that_the_sidecar_is_killed(lab: Lab, case: str) -
     )
 
 
+@pytest.mark.acceptance
+def test_a_master_that_hangs_comes_back_as_a_backup_without_disturbing_its_successor(lab: Lab) -> None:
+    first, second = pair(lab, **STEADY)
+    hung, healthy = first.pid, second.pid
+    first.freeze()
+    second.wait_state("MASTER")
+    transitions = second.group()["transitions"]
+    first.wait_logged("the sidecar hung for 60 s and was killed", 90)
+    wait_until(lambda: first.pid != hung, 15, "the sidecar is started again")
+    first.wait_ready().wait_for(lambda one: one["state"] == "BACKUP" and one["master"], "follows its successor")
+    assert (first.host.held_addresses(), second.pid, second.group()["transitions"]) == ([], healthy, transitions)
+
+
 @pytest.mark.parametrize("kind", [Sidecar, pytest.param(Contained, marks=pytest.mark.slow)])
 def test_the_guardian_bows_out_for_a_killed_sidecar_and_starts_it_again(lab: Lab, kind: type[Sidecar]) -> None:
     first, second = pair(lab, kind=kind, **STEADY)
