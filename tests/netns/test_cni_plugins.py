@@ -203,7 +203,7 @@ def test_a_master_reaches_its_own_service_and_its_ports_stay_closed(lab):
 def test_a_router_advertisement_does_not_reach_the_device_of_the_virtual_mac(lab):
     host = lab["a"].namespace
     Sidecar(lab, lab["a"], [dual_stack()]).start().wait_state("MASTER")
-    wait_until(lambda: "from-carp1-2" in host.run("nft", "list", "ruleset"), 15, "the device has its rules")
+    wait_until(lambda: 'iifname "carp1-2" drop' in host.run("nft", "list", "ruleset"), 15, "the device has its rules")
     for device in ("eth0", "carp1-2"):  # The sidecar of a pod cannot write this setting.
         host.sysctl(f"net.ipv6.conf.{device}.accept_ra", 2)
     lab.client.namespace.ip("address add fe80::99/64 dev eth0 nodad")

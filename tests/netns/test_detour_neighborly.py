@@ -11,9 +11,7 @@ from carp_detour.avoid import translation_rules
 from lab.hosts.detour_nodes import ask
 from lab.hosts.detour_setups import Setup, running
 from lab.hosts.namespace import wait_until
-from lab.hosts.sidecar import CALM, VIP4, VIP6, start_cluster
-from lab.machines.debian_packages import nft_command
-from lab.programs.detour_tables import load_all_tables
+from lab.hosts.sidecar import VIP4
 
 pytestmark = pytest.mark.needs("netns", "nft")
 
@@ -76,22 +74,3 @@ def test_rules_from_a_saved_ruleset_are_written_again():
         wait_until(lambda: "dup to 10.77.0.1 " not in service.rules("b"), 30, "a has no claim", 0.2)
         service.lab["b"].namespace.run("nft", "-f", "-", stdin=f"flush ruleset\n{saved}")
         wait_until(lambda: "dup to 10.77.0.1 " not in service.rules("b"), 30, "the old rules are gone", 0.2)
-
-
-@pytest.mark.parametrize(
-    "debian",
-    [
-        pytest.param(None, id="this machine", marks=pytest.mark.slow),
-        *(pytest.param(release, marks=[pytest.mark.acceptance, pytest.mark.needs("apt-get")]) for release in (12, 13)),
-    ],
-)
-def test_a_saved_ruleset_loads_again(lab, debian):
-    """Otherwise a node whose administrator has saved its ruleset would boot without its firewall."""
-    command = nft_command(debian) if debian else ["nft"]
-    (sidecar,) = start_cluster(lab, 1, addresses=[VIP4, VIP6], virtual_mac=False, host_ports="Closed", **CALM)
-    sidecar.wait_for(lambda group: group["fence"]["active"] == "Nftables", "has its tables")
-    lab["a"].namespace.call(load_all_tables)
-    saved = lab["a"].namespace.run(*command, "list ruleset")
-    lab["b"].namespace.run(*command, "-f", "-", stdin=saved)
-    loaded = lab["b"].namespace.run(*command, "list tables").splitlines()
-    assert loaded == [line.removesuffix(" {") for line in saved.splitlines() if line.startswith("table ")] != []

@@ -151,9 +151,10 @@ async def reach(kernel, *desired):
 
 
 def ruleset(host):
-    """Return the rules without the hash that identifies them."""
+    """Return the rules without the hash that identifies them, and without those that disable a saved copy."""
     listed = host.namespace.run("nft", "--stateless", "list", "ruleset")
-    return re.sub(r"\tset edition \{.*?\n\t\}\n\n", "", listed, flags=re.DOTALL)
+    listed = re.sub(r".* @genuine accept\n", "", listed)
+    return re.sub(r"\tset (edition|genuine) \{.*?\n\t\}\n\n", "", listed, flags=re.DOTALL)
 
 
 def routing(host):

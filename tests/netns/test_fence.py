@@ -18,7 +18,7 @@ import pytest
 
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Host, Lab
-from lab.hosts.sidecar import NO_RETURN, STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master
+from lab.hosts.sidecar import CALM, NO_RETURN, STEADY, VIP4, VIP6, Sidecar, group, hand_over, start_cluster, wait_master
 from lab.programs import seccomp
 from lab.traffic.clients import wait_answered_by
 from lab.traffic.prober import Prober
@@ -230,9 +230,7 @@ def test_a_master_that_hangs_is_silent_on_an_interface_that_was_renamed(lab: Lab
     member.wait_state("MASTER")
     fenced(member)
     lab["a"].namespace.ip("link set eth0 name lan0")
-    wait_until(
-        lambda: 'device "lan0"' in lab["a"].namespace.run("nft", "list", "ruleset"), 15, "the fence knows the new name"
-    )
+    member.wait_for(lambda one: one["interface"] == "lan0", "knows the new name")
     member.wait_long_lifetimes(VIP4)
     with Witness(lab, lab.client, VIP4, [member.host]) as witness:
         witness.wait_answering(member.host)
@@ -314,6 +312,38 @@ def test_rules_that_somebody_flushes_are_made_anew_and_nothing_is_lost(lab: Lab)
     assert (result.ttls, result.unanswered) == ([first.host.ttl], 0), "the fence fails open"
     wait_until(lambda: first.status()["fence"]["rebuilt"] >= 3, 15, "it has counted each removal")
     first.wait_logged("another program removed or replaced the nftables tables")
+
+
+WITHOUT_ARP = """
+import runpy, sys
+from carp_common.kernel import nft_encoding
+nft_encoding.ARP = 4
+sys.argv = sys.argv[3:]
+runpy.run_module("carp_sidecar", run_name="__main__")
+"""
+"""The sidecar, with a number for the family ``arp`` that the kernel does not support."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("under, family", [([], "arp"), ([sys.executable, "-c", WITHOUT_ARP], "netdev")])
+def test_a_master_that_hangs_answers_no_arp(lab: Lab, under: list[str], family: str) -> None:
+    member = Sidecar(lab, lab["a"], [group(**CALM)]).start(under=under)
+    member.wait_state("MASTER")
+    fenced(member)
+    assert {table.split()[0] for table in tables(member.host)} == {family, "inet"}
+
+    def resolves() -> bool:
+        lab.client.namespace.ip("neigh flush all")
+        pings(lab.client)
+        return "lladdr" in lab.client.namespace.run("ip", "neigh", "show", VIP4)
+
+    wait_until(resolves, 15, "the master answers")
+    member.wait_advert_sent()
+    member.freeze()
+    wait_until(lambda: not resolves(), 15, "the master is silent")
+    assert member.host.held_addresses() == [VIP4]
+    member.thaw()
+    wait_until(resolves, 15, "the master answers again")
 
 
 FLUSHED_AT_ONCE = """

@@ -43,7 +43,7 @@ class FakeNetfilter(Netfilter):
     def commit(self, messages):
         if error := self.refuses(b"".join(messages)):
             raise error
-        requests = [_parse(message) for message in messages]
+        requests = [_parse(message) for message in netlink.split(b"".join(messages))]
         self.commits += any(key[1] != "kubecarp-trial" for _, key, _, _ in requests)
         for kind, key, fields, body in requests:
             if kind == nft.NEWELEMENT:

@@ -166,7 +166,7 @@ class Host:
         kernel = self.kernel
         for cleanup in self._guardian._cleanups.values():
             if cleanup.handover:
-                kernel.nftables.renew(cleanup.handover[0], int.from_bytes(cleanup.handover[1][-4:]))
+                kernel.nftables.renew(cleanup.handover[0], int.from_bytes(cleanup.handover[1][0][-4:]))
             for frame in [frame for peer, frame in cleanup.bow_outs if not peer]:
                 kernel.send(cleanup.advert_interface, frame)
             self._world.clock.after(GUARDIAN_S, kernel.exchange, list(split(cleanup.drop + cleanup.rest)))

@@ -95,8 +95,8 @@ class Nftables:
 class Transactions(Tables):
     """In place of each encoded transaction, this returns a function that carries it out on ``Nftables``."""
 
-    def __init__(self, owner):
-        super().__init__(owner)
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
         self.remove = Nftables.remove
         self.find_old = lambda _: errno.ENOENT
 

@@ -3,6 +3,11 @@
 A rule is a sequence of expressions. Each expression either loads a value into a register or works
 with the value that is there. The functions here return encoded expressions, which you combine by
 concatenating the bytes. The constants are from linux/netfilter/nf_tables.h.
+
+Administrators save their firewall with ``nft list ruleset``, which includes our tables, and load
+that file at the next boot. One error in it leaves the host without any firewall. So every rule has
+to be one that ``nft`` can print and parse again, before any device but ``lo`` exists. The loaded
+copy must also have no effect, which ``Table.skip_in_copy`` ensures.
 """
 
 __all__ = [
@@ -132,6 +137,7 @@ SET_ELEM_KEY = 1
 SET_ELEM_DATA = 2
 SET_ELEM_FLAGS = 3
 SET_ELEM_TIMEOUT = 4
+SET_ELEM_EXPIRATION = 5
 SET_ELEM_KEY_END = 10
 LIST_ELEM = 1
 DATA_VALUE = 1
@@ -192,6 +198,10 @@ GETGEN = 16
 
 # User data of a set, which tells the ``nft`` command the byte order of the keys.
 _KEYS_IN_HOST_ORDER = struct.pack("=BBI", 0, 4, 1)  # NFTNL_UDATA_SET_KEYBYTEORDER
+_KEYS_IN_NETWORK_ORDER = struct.pack("=BBI", 0, 4, 2)
+_GENUINE = "genuine"
+_GENUINE_KEY = struct.pack("=I", 1)
+_LONGEST_COMMENT = 127
 FIRST_SMALL_REGISTER = 8
 """The number of the first 4-byte register (``NFT_REG32_00``), which overlaps ``REGISTER``."""
 _ELEMENTS_PER_MESSAGE = 500
@@ -234,8 +244,11 @@ def number(kind: int, value: int) -> bytes:
 
 
 def comment(kind: int, value: str) -> bytes:
-    """Encode the user data that ``nft list`` shows as the comment of a table or rule."""
-    encoded = value.encode() + b"\0"
+    """Encode the user data that ``nft list`` shows as the comment of a table or rule.
+
+    ``nft`` could not parse a long comment again, or one with a quote.
+    """
+    encoded = value.replace('"', "'").encode()[:_LONGEST_COMMENT] + b"\0"
     return attribute(kind, bytes([0, len(encoded)]) + encoded)
 
 
@@ -255,9 +268,10 @@ def transaction(messages: Sequence[bytes]) -> bytes:
     subsystem = struct.pack("!BBH", 0, 0, _NFTABLES)
     begin = request(_BATCH_BEGIN, 0, subsystem)
     end = request(_BATCH_END, 0, subsystem)
-    length, kind, flags, sequence, port = HEADER.unpack_from(messages[-1])
-    last = HEADER.pack(length, kind, flags | ACK, sequence, port) + messages[-1][HEADER.size :]
-    return b"".join([begin, *messages[:-1], last, end])
+    *others, last = split(messages[-1])  # An item may consist of several messages.
+    length, kind, flags, sequence, port = HEADER.unpack_from(last)
+    last = HEADER.pack(length, kind, flags | ACK, sequence, port) + last[HEADER.size :]
+    return b"".join([begin, *messages[:-1], *others, last, end])
 
 
 def extend_transaction(whole: bytes, messages: Sequence[bytes]) -> bytes:
@@ -287,6 +301,10 @@ class Table(NamedTuple):
     def find_chain(self, name: str) -> bytes:
         """Get a chain. This fails if it does not exist, and never waits for a transaction."""
         return self.request(GETCHAIN, ACK, text(CHAIN_NAME, name))
+
+    def find_genuine(self) -> bytes:
+        """Like ``find``, but fail for a copy (``skip_in_copy``). The table needs a base chain."""
+        return self.find_elements(_GENUINE, [_GENUINE_KEY])
 
     def remove(self) -> list[bytes]:
         """Delete the table, whether it exists or not.
@@ -319,14 +337,35 @@ class Table(NamedTuple):
     def base_chain(
         self, name: str, hook: int, priority: int, *, kind: str = "filter", device: str = ""
     ) -> bytes:
-        """Create a chain that is attached to a netfilter hook. Ingress hooks need a ``device``."""
+        """Create a chain that is attached to a netfilter hook, and add ``skip_in_copy`` to it.
+
+        Ingress hooks need a ``device``. Before Linux 6.16, a saved rule set with such a chain loads
+        only if that device exists.
+        """
         on_device = text(HOOK_DEV, device) if device else b""
         attachment = nested(
             CHAIN_HOOK, number(HOOK_HOOKNUM, hook), number(HOOK_PRIORITY, priority), on_device
         )
-        return self.request(
+        chain = self.request(
             NEWCHAIN, CREATE, text(CHAIN_NAME, name), attachment, text(CHAIN_TYPE, kind)
         )
+        return chain + self.skip_in_copy(name)
+
+    def skip_in_copy(self, chain: str) -> bytes:
+        """Append the rule that ends a chain if its table was loaded from a saved rule set.
+
+        The rule looks for the number 1 in a set. We label the keys of that set as big-endian, so
+        ``nft list`` prints the element as 0x01000000, and the set of a copy lacks the 1. A timeout
+        could not do this job, because the fence has to outlast a daemon that hangs.
+        """
+        # nft: meta mark & 0x00000001 | 0x00000001 != @genuine accept
+        is_copy = masked(meta(META_MARK), bytes(4), _GENUINE_KEY) + lookup(_GENUINE, inverted=True)
+        messages = (
+            self.set(_GENUINE, MARK, byte_order=_KEYS_IN_NETWORK_ORDER),
+            *self.elements(_GENUINE, [element(_GENUINE_KEY)]),
+            self.rule(chain, is_copy, verdict(ACCEPT)),
+        )
+        return b"".join(messages)
 
     def rule(self, chain: str, *expressions: bytes) -> bytes:
         """Append a rule to a chain."""
@@ -338,7 +377,14 @@ class Table(NamedTuple):
         )
 
     def set(
-        self, name: str, key: Type, value: Type | None = None, *, flags: int = 0, size: int = 0
+        self,
+        name: str,
+        key: Type,
+        value: Type | None = None,
+        *,
+        flags: int = 0,
+        size: int = 0,
+        byte_order: bytes = _KEYS_IN_HOST_ORDER,
     ) -> bytes:
         """Create a set, or a map if ``value`` is given.
 
@@ -354,7 +400,7 @@ class Table(NamedTuple):
             flags |= MAP
             parts += [number(SET_DATA_TYPE, value.code), number(SET_DATA_LEN, value.size)]
         if key == MARK:  # Otherwise ``nft list`` would show the marks with swapped bytes.
-            parts.append(attribute(SET_USERDATA, _KEYS_IN_HOST_ORDER))
+            parts.append(attribute(SET_USERDATA, byte_order))
         if size:
             parts.append(nested(SET_DESC, number(SET_DESC_SIZE, size)))
         return self.request(NEWSET, CREATE, number(SET_FLAGS, flags), *parts)
@@ -392,10 +438,13 @@ class Table(NamedTuple):
         return message(kind, flags, self.family, text(TABLE_NAME, self.name), *attributes)
 
 
-def element(key: bytes, value: bytes = b"", *, chain: str = "", lasts_ms: int = 0) -> bytes:
+def element(
+    key: bytes, value: bytes = b"", *, chain: str = "", lasts_ms: int = 0, longest_ms: int = 0
+) -> bytes:
     """Encode an element of a set, or of a map to ``value``, or of a verdict map to ``chain``.
 
-    With ``lasts_ms``, the element expires after that many milliseconds.
+    With ``lasts_ms``, the element expires after that many milliseconds. ``longest_ms`` is the
+    longest time that a rule may give it later (see ``ip_rules.add_to_set``).
     """
     parts = [nested(SET_ELEM_KEY, attribute(DATA_VALUE, key))]
     if value:
@@ -403,7 +452,9 @@ def element(key: bytes, value: bytes = b"", *, chain: str = "", lasts_ms: int = 
     if chain:
         parts.append(nested(SET_ELEM_DATA, _verdict_data(GOTO, chain)))
     if lasts_ms:
-        parts.append(attribute(SET_ELEM_TIMEOUT, struct.pack("!Q", lasts_ms)))
+        parts.append(attribute(SET_ELEM_TIMEOUT, struct.pack("!Q", longest_ms or lasts_ms)))
+    if lasts_ms < longest_ms:
+        parts.append(attribute(SET_ELEM_EXPIRATION, struct.pack("!Q", lasts_ms)))
     return nested(LIST_ELEM, *parts)
 
 

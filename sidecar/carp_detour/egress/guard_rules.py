@@ -10,7 +10,6 @@ outdated list could give a trusted address to a stranger, but an outdated guard 
 """
 
 import socket
-import struct
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from ipaddress import ip_network
@@ -75,9 +74,8 @@ def select(
         # nft: iif "DEVICE" ether saddr MAC jump NAME-devices
         yield table.rule(start, is_from_pod, ip.jump(by_device))
     for index in sorted(traffic.devices):
-        uses_device = nft.match(nft.meta(nft.META_OIF), struct.pack("=I", index))
         # nft: oif "DEVICE" goto NAME-destinations
-        yield table.rule(by_device, uses_device, nft.goto(by_destination))
+        yield table.rule(by_device, ip.leaves_on(index), nft.goto(by_destination))
     # The master may route a pool's network through the device that has the virtual MAC.
     uses_virtual_mac = nft.match(nft.meta(nft.META_OIFNAME), _VIRTUAL_MAC_DEVICES)
     # nft: oifname "carp*" goto NAME-destinations

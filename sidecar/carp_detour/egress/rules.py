@@ -399,7 +399,7 @@ def _answer_pods(
 ) -> Iterator[bytes]:
     size = version.address.size
     yield table.base_chain("asked", nft.PRE_ROUTING, priorities.EGRESS_ECHO)
-    yield table.chain("echo")
+    yield table.chain("echoes")
     is_for_echo = (
         nft.match(version.destination(), FOREIGN[size])
         + _IS_TCP
@@ -413,9 +413,9 @@ def _answer_pods(
     )
     # nft: ip daddr 192.0.0.8 tcp dport 7 meta protocol @lease ip daddr set ip saddr
     #      ip saddr set 192.0.0.8 tcp dport set tcp sport tcp sport set 7 goto echo
-    yield table.rule("asked", is_for_echo, LEASES[size].holds(), exchange_ends, nft.goto("echo"))
+    yield table.rule("asked", is_for_echo, LEASES[size].holds(), exchange_ends, nft.goto("echoes"))
     for pod in sorted(pods):
         # nft: ip daddr POD dup to POD
-        yield table.rule("echo", nft.match(version.destination(), pod), ip.copy_to(pod, copier))
+        yield table.rule("echoes", nft.match(version.destination(), pod), ip.copy_to(pod, copier))
     # nft: drop
-    yield table.rule("echo", ip.DROP)
+    yield table.rule("echoes", ip.DROP)

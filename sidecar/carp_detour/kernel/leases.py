@@ -10,7 +10,6 @@ renews the element.
 """
 
 import socket
-import struct
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -46,7 +45,7 @@ class Lease(NamedTuple):
     def create(self) -> list[bytes]:
         """Return the netlink messages that add this lease's set and renewal rule to a new table."""
         is_renewal = (
-            nft.match(nft.meta(nft.META_OIF), struct.pack("=I", ip.LOOPBACK_INDEX))
+            ip.leaves_on(ip.LOOPBACK_INDEX)
             + ip.is_protocol(socket.IPPROTO_UDP)
             + nft.match(ip.load_port(ip.DESTINATION_PORT_AT), RENEWAL_PORT.to_bytes(2))
             + nft.match(

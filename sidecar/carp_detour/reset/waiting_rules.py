@@ -158,14 +158,15 @@ def _doomed_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
 
 def _remember(address_length: int, lasts_s: float) -> bytes:
     """Return expressions that record a client and its TCP sequence numbers for ``lasts_s``."""
-    expressions = ip.VERSIONS[address_length].connection() + ip.add_to_set(WAITING, lasts_s)
+    add = partial(ip.add_to_set, lasts_s=lasts_s, longest_s=REMEMBER_S)
+    expressions = ip.VERSIONS[address_length].connection() + add(WAITING)
     if address_length != 4:
         first, last = nft.registers(nft.PORT, nft.PORT)
         expressions += ip.load_port(ip.SOURCE_PORT_AT, first)
         expressions += ip.load_port(ip.DESTINATION_PORT_AT, last)
     for name, offset in _NUMBERS_AT.items():
         expressions += nft.payload(nft.TRANSPORT_HEADER, offset, nft.MARK.size, _FREE_REGISTER)
-        expressions += ip.add_to_set(name, lasts_s, value_in=_FREE_REGISTER)
+        expressions += add(name, value_in=_FREE_REGISTER)
     return expressions
 
 

@@ -16,7 +16,6 @@ in the same two places. From the group's own addresses, it drops only the errors
 that NAT assigns. The clients of a server that is down, such as DNS, should learn that at once.
 """
 
-import struct
 from collections.abc import Iterator, Sequence
 
 from carp_common.kernel import ip_rules as ip
@@ -25,7 +24,7 @@ from carp_common.kernel import priorities
 from carp_protocol.settings.ports import PROTOCOL_NUMBERS
 from carp_sidecar.fencing.rule_parts import (
     COUNT_AND_DROP,
-    LOOPBACK_NAME,
+    has_name,
     load_constant,
     map_to_chains,
     to_group_chain,
@@ -78,10 +77,9 @@ def _forwarded_resets(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterat
     yield table.rule(chain, ip.is_from_local(), ip.ACCEPT)
     for group in groups:
         # oif INTERFACE meta priority != ca7d:0 meta mark & NUMBER | NUMBER == @hold counter drop
-        interfaces = [nft.match(nft.meta(nft.META_OIF), struct.pack("=I", group.number // 256))]
+        interfaces = [ip.leaves_on(group.parent)]
         if group.has_own_device:
-            name = group.device.encode().ljust(len(LOOPBACK_NAME), b"\0")
-            interfaces.append(nft.match(nft.meta(nft.META_OIFNAME), name))
+            interfaces.append(has_name(nft.META_OIFNAME, group.device))
         yield from (table.rule(chain, one, drop_in_hold(group.number)) for one in interfaces)
     # tcp flags rst tcp flags ! ack goto forwarded-resets
     yield table.rule("resets", is_bare_reset(), nft.goto(chain))

@@ -11,7 +11,7 @@ from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
 from carp_protocol.settings.ports import PROTOCOL_NUMBERS, PortRange
-from carp_sidecar.fencing.rule_parts import COUNT_AND_DROP, LOOPBACK_NAME, map_to_chains
+from carp_sidecar.fencing.rule_parts import COUNT_AND_DROP, has_name, map_to_chains
 from carp_sidecar.kernel.fenced_group import FencedGroup
 
 # The types of the expression "reject".
@@ -55,7 +55,7 @@ def _input(table: nft.Table, closed: Sequence[bytes]) -> Iterator[bytes]:
     # ct direction reply accept
     yield table.rule("closed", ip.is_reply(), ip.ACCEPT)
     # So do the tickles for such a client, which connection tracking does not see.
-    is_own = nft.match(nft.meta(nft.META_IIFNAME), LOOPBACK_NAME)
+    is_own = has_name(nft.META_IIFNAME, "lo")
     is_tickle = ip.has_priority(priorities.TICKLE_PRIORITY)
     # iifname "lo" meta priority ca7b:0 accept
     yield table.rule("closed", is_own, is_tickle, ip.ACCEPT)

@@ -8,7 +8,15 @@ from carp_common.kernel import nft_encoding as nft
 from carp_sidecar.kernel.fenced_group import FencedGroup
 
 COUNT_AND_DROP = ip.COUNT + ip.DROP
-LOOPBACK_NAME = b"lo".ljust(16, b"\0")
+_NAME_BYTES = 16
+
+
+def has_name(key: int, name: str) -> bytes:
+    """Match the name of the input or the output device, which ``key`` selects.
+
+    The name must not be the user's, because ``nft list`` does not escape a quote in it.
+    """
+    return nft.match(nft.meta(key), name.encode().ljust(_NAME_BYTES, b"\0"))
 
 
 def groups_map(version: ip.Version) -> str:

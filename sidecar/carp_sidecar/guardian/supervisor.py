@@ -81,7 +81,6 @@ _SO_ATTACH_FILTER = 26
 _SO_MARK = 36
 _SEND_BUFFER = 1 << 20  # bytes: the requests of 255 groups go out as one message
 _NETLINK_NETFILTER = 12  # linux/netlink.h
-_ETH_P_IP = 0x0800  # linux/if_ether.h
 _ETH_P_ALL = 3
 _ARP = 0x0806  # Ethernet type
 _NEIGHBOR_ADVERT = 136  # ICMPv6 type
@@ -109,7 +108,7 @@ class Cleanup:
     - ``bow_outs`` are the last adverts, signed in advance. Each is either the address of a unicast
       peer with a CARP packet, or ``""`` with a complete Ethernet frame. If there are none, another
       host is already serving, and the addresses are removed at once.
-    - ``handover`` is the packet mark and the IP packet that make the fence (our nftables rules)
+    - ``handover`` is the packet mark and the frames that make the fence (our nftables rules)
       suppress this host's ARP replies, so that only the successor answers. It is None without a
       fence.
     - ``addresses`` are the group's virtual IPs as bytes. The guardian waits until a successor has
@@ -135,7 +134,7 @@ class Cleanup:
         interface: int,
         advert_interface: int,
         bow_outs: Sequence[tuple[str, bytes]],
-        handover: tuple[int, bytes] | None,
+        handover: tuple[int, tuple[bytes, ...]] | None,
         addresses: Sequence[bytes],
         drop: bytes,
         rest: bytes,
@@ -471,13 +470,12 @@ def _open_netlink() -> socket.socket:
 def _stop_answering_arp(packets: socket.socket, cleanup: Cleanup) -> None:
     """Make the fence drop ARP and neighbor discovery. Other packets are still answered."""
     if cleanup.handover:
-        mark, packet = cleanup.handover
+        mark, frames = cleanup.handover
+        with_mark = [(socket.SOL_SOCKET, _SO_MARK, struct.pack("=I", mark))]
         # This fails if the loopback interface is down, and then there is no fence anyway.
         with contextlib.suppress(OSError):
-            frame = bytes(12) + struct.pack("!H", _ETH_P_IP) + packet
-            packets.sendmsg(
-                [frame], [(socket.SOL_SOCKET, _SO_MARK, struct.pack("=I", mark))], 0, ("lo", 0)
-            )
+            for frame in frames:
+                packets.sendmsg([frame], with_mark, 0, ("lo", int.from_bytes(frame[12:14])))
 
 
 def _bow_out(packets: socket.socket, cleanup: Cleanup) -> None:

@@ -7,7 +7,7 @@ import json
 import traceback
 
 from carp_common.kernel.ip_rules import Copier
-from lab.hosts import reused_ports
+from lab.hosts import reused_ports, saved_rules
 from lab.hosts.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged
 from lab.hosts.detour_setups import Setup, running
 from lab.hosts.egress import SERVERS, UDP, EgressNodes, exchange
@@ -108,7 +108,11 @@ def labels():
         reused_ports.check_all_endings(nodes)
 
 
-CHECKS = tables, closed_connections, labels, reset, handover_and_fence, egress
+def saved_rule_sets():
+    saved_rules.check_all()
+
+
+CHECKS = tables, saved_rule_sets, closed_connections, labels, reset, handover_and_fence, egress
 
 
 def main():

@@ -53,7 +53,7 @@ class Tables(Netfilter):
     def commit(self, messages):
         if self.error:
             raise self.error
-        requests = [_parse(message) for message in messages]
+        requests = [_parse(message) for message in netlink.split(b"".join(messages))]
         self.writes.update({table for _, table in requests})
         for kind, table in requests:
             if kind == nft.NEWTABLE:

@@ -234,7 +234,7 @@ def test_the_rules_for_own_pods_apply_only_to_assigned_packets_and_only_while_th
     table = master.netfilter.table("own-pods", nft.INET)
 
     def steps(chain):
-        return [dict(decode.expressions(rule)) for rule in table.chains[chain]]
+        return [dict(decode.expressions(rule)) for rule in table.chains[chain][1:]]  # The first disables a saved copy.
 
     for chain in ("received", "leaving"):
         lease = steps(chain)[0]
@@ -243,7 +243,7 @@ def test_the_rules_for_own_pods_apply_only_to_assigned_packets_and_only_while_th
     assert {"ct", "immediate"} <= steps("leaving")[1].keys()
     ttls = [decode.value(rule["cmp"], nft.CMP_DATA)[0] for rule in steps("received")[1:]]
     assert ttls == [233, 234, 233, 234]
-    assert all(b"external\0" in rule for rule in table.chains["received"][1:])
+    assert all(b"external\0" in rule for rule in table.chains["received"][2:])
     assert len(table.sets["lease"]) == 2
 
 
