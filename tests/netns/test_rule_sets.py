@@ -54,7 +54,6 @@ def test_nftables_rules_that_name_an_interface_are_found(lab):
     )
     expected = {f"the nftables table inet yes{number}" for number in range(len(matching))}
     assert naming_eth0(host, reader.read) == (expected, {"the nftables table ip out"})
-    assert host.call(reader.read) is host.call(reader.read), "unchanged rules are not read again"
     host.run("nft", "delete element inet yes8 nics { eth0 }")
     assert naming_eth0(host, reader.read)[0] == expected - {"the nftables table inet yes8"}
 

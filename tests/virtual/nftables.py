@@ -21,9 +21,15 @@ class Nftables:
         self.is_busy = False
         """Whether another program keeps transactions waiting."""
         self._clock = clock
-        self.remove()
+        self.on_removal = lambda: None
+        self._clear()
 
     def remove(self):
+        self._clear()
+        self.on_removal()
+        return 0
+
+    def _clear(self):
         self._groups = None
         """By address: the number of its group. None without tables."""
         self._lengths = set()
@@ -31,12 +37,11 @@ class Nftables:
         self._handovers = {}
         self._parked = {}
         self._holding = set()
-        return 0
 
     def build(self, groups, masters):
         if not self.is_supported:
             return errno.EOPNOTSUPP
-        self.remove()
+        self._clear()
         self._groups = {address: group.number for group in groups for address in group.addresses}
         self._lengths = {group.lease_ms for group in groups}
         for group in groups:

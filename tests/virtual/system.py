@@ -20,6 +20,7 @@ import time
 from functools import partial
 from types import SimpleNamespace
 
+from carp_common.kernel.events import NFTABLES, KernelEvents
 from carp_common.kernel.nft_encoding import extend_transaction
 from carp_common.kernel.routes import destinations_over, matching_route
 from carp_sidecar.clients.service import SilentClients
@@ -167,6 +168,13 @@ def exchange_with_nftables(transactions):
     return next(filter(None, [transaction(kernel().nftables) for transaction in transactions]), 0)
 
 
+def events_of_kernel(callbacks):
+    """Report the removal of the tables as a loss of notifications, after which the daemon checks them."""
+    nftables = kernel().nftables
+    nftables.on_removal = partial(callbacks[NFTABLES][0], None)
+    return SimpleNamespace(close=lambda: None)
+
+
 def overlay(module, **replacements):
     return SimpleNamespace(**vars(module) | replacements)
 
@@ -214,7 +222,8 @@ def stand_ins(clock, dice):
         (ClientSensor, SensorWithoutPackets),
         (extend_transaction, lambda transaction, _: transaction),
         (read_host_ports, list),
-        (interface_scanner.InterfaceScanner, lambda: SimpleNamespace(sockets=(), rule_sets=())),
+        (interface_scanner.InterfaceScanner, lambda: SimpleNamespace(sockets=(), rule_sets=(), note_nftables=None)),
+        (KernelEvents, events_of_kernel),
     ]
 
 

@@ -193,7 +193,11 @@ GETSET = 10
 NEWELEMENT = 12
 GETELEMENT = 13
 DELELEMENT = 14
+NEWGEN = 15
 GETGEN = 16
+
+OUR_SEQUENCE = 0xCA7B0000
+"""The sequence number of our transactions. The kernel's notification of their end repeats it."""
 
 
 # User data of a set, which tells the ``nft`` command the byte order of the keys.
@@ -268,10 +272,12 @@ def transaction(messages: Sequence[bytes]) -> bytes:
     subsystem = struct.pack("!BBH", 0, 0, _NFTABLES)
     begin = request(_BATCH_BEGIN, 0, subsystem)
     end = request(_BATCH_END, 0, subsystem)
-    *others, last = split(messages[-1])  # An item may consist of several messages.
-    length, kind, flags, sequence, port = HEADER.unpack_from(last)
-    last = HEADER.pack(length, kind, flags | ACK, sequence, port) + last[HEADER.size :]
-    return b"".join([begin, *messages[:-1], *others, last, end])
+    body = bytearray().join(messages)
+    *_, last = split(messages[-1])  # An item may consist of several messages.
+    for offset, more_flags in (0, 0), (len(body) - len(last), ACK):
+        length, kind, flags, _, port = HEADER.unpack_from(body, offset)
+        HEADER.pack_into(body, offset, length, kind, flags | more_flags, OUR_SEQUENCE, port)
+    return begin + body + end
 
 
 def extend_transaction(whole: bytes, messages: Sequence[bytes]) -> bytes:

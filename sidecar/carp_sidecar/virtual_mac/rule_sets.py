@@ -8,8 +8,7 @@ import os
 import re
 import socket
 import struct
-from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -20,6 +19,7 @@ from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table, legac
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import DUMP, attributes, request
 from carp_common.kernel.rtnetlink import RTM_GETRULE
+from carp_common.kernel.table_names import OUR_PREFIX
 
 Pattern = bytes | int
 """How a rule names an interface: an index, a name prefix, or a full name with its NUL byte."""
@@ -86,7 +86,6 @@ _FAMILIES = {nft.INET: ("inet", (4, 6)), nft.IPV4: ("ip", (4,)), nft.IPV6: ("ip6
 The families ``netdev`` and ``bridge`` are omitted, because they see a packet before the macvlan
 does.
 """
-_OUR_TABLES = "kubecarp-"
 _INTERFACE_KEYS = (nft.META_IIF, nft.META_OIF, nft.META_IIFNAME, nft.META_OIFNAME)
 _MAY_LOAD_INTERFACE = re.compile(
     b"|".join(re.escape(nft.number(nft.META_KEY, key)) for key in _INTERFACE_KEYS)
@@ -111,61 +110,101 @@ class _SetLookup(NamedTuple):
     offset: int
 
 
-@dataclass(slots=True)
-class _References:
-    """How the rules of one table depend on interfaces, before its sets are read."""
+class _References(NamedTuple):
+    """How one rule depends on interfaces, before its sets are read."""
 
-    comparisons: set[tuple[int, bytes | _SetLookup]] = field(default_factory=set)
-    strict_versions: set[int] = field(default_factory=set)
+    comparisons: tuple[tuple[int, bytes | _SetLookup], ...]
+    strict_versions: tuple[int, ...]
+
+
+_Rules = dict[nft.Table, dict[bytes, _References]]
+"""The rules that depend on interfaces, by their table and their handle."""
 
 
 class Nftables:
-    """Reads the nftables rules, and caches the result until a transaction changes the ruleset."""
+    """Reads the nftables rules once, and then follows the kernel's notifications of changes."""
 
     def __init__(self) -> None:
-        self._generation = b""
-        self._rule_sets: list[RuleSet] = []
+        self.rule_sets: list[RuleSet] = []
+        """The interfaces that the tables of other programs refer to."""
+        self.is_complete = False
+        """Whether the last ``read`` has seen all rules, because no transaction has disturbed it."""
+        self._rules: _Rules = {}
+        self._by_table: dict[nft.Table, RuleSet] = {}
+        self._set_names: dict[nft.Table, set[bytes]] = {}
+        self._watched: frozenset[bytes] = frozenset()
+        """The encoded names of the sets in which rules look up an interface."""
 
     def read(self) -> list[RuleSet]:
-        """Return the interfaces that the tables of other programs refer to."""
+        """Read all rules, and return ``rule_sets``."""
+        self.is_complete = False
+        found: _Rules = {}
         with contextlib.closing(Netfilter()) as kernel:
             generation = kernel.generation()
-            if generation == self._generation:
-                return self._rule_sets
-            found = [
-                _rule_set(kernel, table, references)
-                for table, references in _references_by_table(kernel).items()
-            ]
-            # A transaction may have made the dump skip a rule, so nothing is forgotten then.
+            # ``skip=0`` keeps the 4-byte netfilter header, whose first byte is the family.
+            for reply in kernel.dump(nft.message(nft.GETRULE, nft.DUMP, socket.AF_UNSPEC), skip=0):
+                if _may_matter(reply):
+                    name = decode.text(dict(attributes(reply[4:]))[nft.TABLE_NAME])
+                    _note_rule(found, nft.NEWRULE, nft.Table(reply[0], name), reply[4:])
             is_complete = kernel.generation() == generation
-        self._rule_sets = found if is_complete else _merged([*self._rule_sets, *found])
-        self._generation = generation
-        return self._rule_sets
+            # A transaction may have made the dump skip a rule, so nothing is forgotten then.
+            for table, rules in () if is_complete else self._rules.items():
+                found[table] = rules | found.get(table, {})
+            tables = self._rules.keys() | found.keys()
+            self._rules = found
+            self._summarize(kernel, tables)
+        self.is_complete = is_complete
+        return self.rule_sets
+
+    def concerns(self, datagram: bytes) -> bool:
+        """Return whether ``follow`` needs these notifications. Any thread may call this."""
+        return _may_matter(datagram) or any(name in datagram for name in self._watched)
+
+    def follow(self, datagrams: Iterable[bytes]) -> None:
+        """Update ``rule_sets`` from the kernel's notifications."""
+        tables = set()
+        for datagram in datagrams:
+            for kind, table, body in decode.notifications(datagram):
+                if kind in (nft.NEWRULE, nft.DELRULE) and _may_matter(body):
+                    _note_rule(self._rules, kind, table, body)
+                if table in self._rules:
+                    tables.add(table)
+        if tables:
+            with contextlib.closing(Netfilter()) as kernel:
+                self._summarize(kernel, tables)
+
+    def _summarize(self, kernel: Netfilter, tables: Iterable[nft.Table]) -> None:
+        for table in sorted(tables):
+            rules = set(self._rules.get(table, {}).values())
+            if not rules:
+                for by_table in self._rules, self._by_table, self._set_names:
+                    by_table.pop(table, None)
+                continue
+            # A set is watched before it is read, so that no new element is missed.
+            self._set_names[table] = {
+                nft.text(nft.SET_ELEM_LIST_SET, operand.name)
+                for rule in rules
+                for _, operand in rule.comparisons
+                if isinstance(operand, _SetLookup)
+            }
+            self._watched = frozenset().union(*self._set_names.values())
+            self._by_table[table] = _rule_set(kernel, table, rules)
+        self.rule_sets = list(self._by_table.values())
 
 
-def _merged(rule_sets: list[RuleSet]) -> list[RuleSet]:
-    """Join the rule sets that have the same title."""
-    by_title: dict[str, RuleSet] = {}
-    for rules in rule_sets:
-        merged = by_title.setdefault(rules.title, RuleSet(rules.title, rules.versions))
-        merged.incoming |= rules.incoming
-        merged.outgoing |= rules.outgoing
-        merged.strict_versions |= rules.strict_versions
-    return list(by_title.values())
+def _may_matter(data: bytes) -> bool:
+    return _FIB_EXPRESSION in data or _MAY_LOAD_INTERFACE.search(data) is not None
 
 
-def _references_by_table(kernel: Netfilter) -> dict[nft.Table, _References]:
-    references = defaultdict[nft.Table, _References](_References)
-    # ``skip=0`` keeps the 4-byte netfilter header, whose first byte is the family.
-    for reply in kernel.dump(nft.message(nft.GETRULE, nft.DUMP, socket.AF_UNSPEC), skip=0):
-        may_matter = _FIB_EXPRESSION in reply or _MAY_LOAD_INTERFACE.search(reply)
-        if reply[0] in _FAMILIES and may_matter:
-            rule = reply[4:]
-            table = nft.Table(reply[0], decode.text(dict(attributes(rule))[nft.TABLE_NAME]))
-            if not table.name.startswith(_OUR_TABLES):
-                references[table].comparisons.update(_comparisons(rule))
-                references[table].strict_versions.update(_strict_versions(rule, table.family))
-    return references
+def _note_rule(rules: _Rules, kind: int, table: nft.Table, rule: bytes) -> None:
+    if table.family not in _FAMILIES or table.name.startswith(OUR_PREFIX):
+        return
+    handle = dict(attributes(rule))[nft.RULE_HANDLE]
+    if kind == nft.NEWRULE:
+        references = _References(tuple(_comparisons(rule)), _strict_versions(rule, table.family))
+        rules.setdefault(table, {})[handle] = references
+    else:
+        rules.get(table, {}).pop(handle, None)
 
 
 def _strict_versions(rule: bytes, family: int) -> tuple[int, ...]:
@@ -220,11 +259,11 @@ def _register_offset(register: bytes) -> int:
     return 4 * (number - nft.FIRST_SMALL_REGISTER)
 
 
-def _rule_set(kernel: Netfilter, table: nft.Table, references: _References) -> RuleSet:
+def _rule_set(kernel: Netfilter, table: nft.Table, references: set[_References]) -> RuleSet:
     family, versions = _FAMILIES[table.family]
     rules = RuleSet(f"the nftables table {family} {table.name}", versions)
-    rules.strict_versions = references.strict_versions
-    for key, operand in references.comparisons:
+    rules.strict_versions = {version for rule in references for version in rule.strict_versions}
+    for key, operand in {one for rule in references for one in rule.comparisons}:
         patterns = rules.incoming if key in (nft.META_IIF, nft.META_IIFNAME) else rules.outgoing
         is_index = key in (nft.META_IIF, nft.META_OIF)
         size = _INDEX.size if is_index else _NAME_SIZE
@@ -248,8 +287,7 @@ def _interfaces_in_set(
     A set stores ``eth*`` as a range that begins at ``eth``. So in a set with ranges, we treat each
     name as a prefix.
     """
-    # If another program has just removed the set, the generation of the ruleset has changed, and
-    # the next call of ``Nftables.read`` reads everything again.
+    # If another program has just removed the set, a notification of its rule's removal follows.
     elements = list(decode.list_elements(kernel, table, lookup.name))
     # The end of a range is an element of its own. With a concatenated key, it is instead a second
     # key in the element that starts the range.

@@ -21,7 +21,8 @@ class Draining:
     def __init__(
         self, tables: Mapping[int, nft.Table], record: Callable[[tuple[bytes, ...]], None]
     ) -> None:
-        self._shared = Shared(DrainKernel(tables, record), Census(), Prober(tables))
+        self.kernel = DrainKernel(tables, record)
+        self._shared = Shared(self.kernel, Census(), Prober(tables))
 
     def drainer(
         self, member: Member, upstream: Upstream, wake: Callable[[Collection[bytes]], object]
