@@ -4,7 +4,6 @@ The limit is an hour in these tests, so a client that is reset was not reset bec
 """
 
 import signal
-import socket
 import time
 from types import SimpleNamespace
 
@@ -14,7 +13,6 @@ from lab.hosts.draining import (
     ADDRESSES,
     LOCAL,
     PATIENT,
-    PUBLISHED,
     leftovers,
     ruleset,
     running_servers,
@@ -107,9 +105,6 @@ def remove_setting(member):
 ENDS = {
     "filtered-replies": BROKEN_PATHS["filtered-replies"],
     "filtered-passed": BROKEN_PATHS["filtered-passed"],
-    "lost-policy-rules": lambda pair: pair.a.host.namespace.run(
-        "sh", "-c", "for family in -4 -6; do while ip $family rule del priority 32000; do :; done; done 2>&1"
-    ),
     "death": lambda pair: pair.lab.kill(pair.a.host),
     "stop": lambda pair: pair.a.signal(signal.SIGTERM),
     "crash": lambda pair: pair.a.crash(),
@@ -122,9 +117,7 @@ ENDS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "end", in_ci(ENDS, "filtered-passed", "lost-policy-rules", "death", "deposed", "setting-removed")
-)
+@pytest.mark.parametrize("end", in_ci(ENDS, "filtered-passed", "death", "deposed", "setting-removed"))
 def test_a_fault_during_the_draining(lab, clients, goal, end):
     a, b = start(lab, **check(lab, demotion="Exclude"))
     opened = open_all(clients, b)
@@ -142,45 +135,27 @@ def test_a_fault_during_the_draining(lab, clients, goal, end):
 
 
 @pytest.mark.slow
-def test_a_host_whose_check_fails_stops_draining(lab, clients, goal):
-    a, b = start(lab, **check(lab) | PATIENT)
+def test_a_host_whose_check_times_out_stops_draining(lab, clients):
+    hangs = {"command": ["sh", "-c", f"! test -e {lab.directory}/bad-$(uname -n) || sleep 60"]}
+    a, b = start(lab, **check(lab, exec=hangs, timeout="2s") | PATIENT)
     opened = open_all(clients, b)
     hand_over(a, b)
     wait_draining(a, "Draining", connections=len(opened))
-    began = time.monotonic()
     (lab.directory / "bad-a").touch()
-    wait_reset(opened, goal, began)
-    wait_draining(a, "Idle", reset=len(opened), reason="the health check primary failed")
+    wait_outcome(opened, "reset")
+    wait_draining(a, "Idle", reset=len(opened), reason="the health check primary timed out")
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("server", in_ci(["a", "A"], "A"), ids=["program", "container"])
-def test_a_soft_stop_that_fails_the_health_check_ends_no_draining(lab, server):
-    with running_servers(lab, "ab") as servers, Clients(lab.client.namespace) as clients:
-        a, b = start(lab, **check(lab) | PATIENT)
-        old = [clients.connect(address) for address in (LOCAL if server == "a" else PUBLISHED)]
-        hand_over(a, b)
-        servers[server].stop_listening()
-        fail_check_and_expect_answers(lab, a, old)
-
-
-@pytest.mark.slow
-def test_a_soft_stop_is_recognized_although_a_backend_listens_at_the_same_port_of_another_address(lab):
-    with running_servers(lab, "ab") as servers, Clients(lab.client.namespace) as clients:
-        a, b = start(lab, **check(lab) | PATIENT)
-        old = [clients.connect(address) for address in LOCAL]
-        hand_over(a, b)
-        servers["a"].stop_listening()
-        with a.host.namespace.call(socket.create_server, ("127.0.0.1", 80)):
-            fail_check_and_expect_answers(lab, a, old)
-
-
-def fail_check_and_expect_answers(lab, a, connections):
+def test_a_graceful_stop_that_fails_the_health_check_ends_no_draining(lab, clients):
+    a, b = start(lab, **check(lab) | PATIENT)
+    connections = [clients.connect(address) for address in ADDRESSES]
+    hand_over(a, b)
     (lab.directory / "bad-a").touch()
     a.wait_for(lambda status: status["health_checks"][0]["passing"] is False, "the check fails", LIMIT_S)
     time.sleep(1.5)
-    assert "".join(map(ask, connections)).lower() == "aa"
-    wait_draining(a, "Draining", connections=2, reset=0)
+    assert "".join(map(ask, connections)) == "aaAA"
+    wait_draining(a, "Draining", connections=4, reset=0)
 
 
 @pytest.mark.slow
@@ -208,6 +183,23 @@ def test_the_rules_return_after_a_flush(lab, clients, host):
     for family in "ip", "ip6":  # Each has its own transaction.
         wait_in_ruleset(lab[host], f"table {family} kubecarp-draining")
     assert list(map(ask, old)) == ["a", "a"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "removal",
+    ["ip $family rule flush protocol 112", "ip $family route flush table 1073741936"],
+    ids=["policy rules", "routes"],
+)
+def test_the_routing_of_a_former_master_returns(lab, clients, removal):
+    """systemd-networkd removes the policy rules of other programs whenever it configures an interface."""
+    a, b = start(lab, **PATIENT)
+    old = [clients.connect(address) for address in LOCAL]
+    hand_over(a, b)
+    assert list(map(ask, old)) == ["a", "a"]
+    a.host.namespace.run("sh", "-c", f"for family in -4 -6; do {removal}; done")
+    assert list(map(ask, old)) == ["a", "a"]
+    wait_draining(a, "Draining", connections=2, reset=0)
 
 
 @pytest.mark.slow

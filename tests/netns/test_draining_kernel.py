@@ -12,7 +12,6 @@ import pytest
 from carp_common.kernel import conntrack, ip_rules, nft_encoding, segments
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.segments import Segment
-from carp_sidecar.clients import sockets
 from carp_sidecar.clients.draining import census, entries, routes, rules, stale
 from carp_sidecar.clients.draining import kernel as kernel_module
 from carp_sidecar.clients.draining.kernel import DrainKernel
@@ -403,18 +402,3 @@ def test_a_cleanup_that_is_cancelled_deletes_nothing_more(lab, monkeypatch):
 
     cleanup = entries.Cleanup([vip], cancel)
     assert (lab["a"].namespace.call(scan), cleanup.is_cancelled) == (3, True)
-
-
-def test_a_listener_counts_only_for_the_addresses_that_reach_it(lab):
-    ipv4, ipv6 = (lab["a"].address(version) for version in (4, 6))
-    bound = {1: "0.0.0.0", 2: "::", 3: ipv4, 4: ipv6, 5: f"::ffff:{ipv4}", 6: "127.0.0.1", 7: "::1"}
-
-    def listen_and_list():
-        with contextlib.ExitStack() as stack:
-            for port, address in bound.items():
-                options = {"family": socket.AF_INET6, "dualstack_ipv6": True} if ":" in address else {}
-                stack.enter_context(socket.create_server((address, port), **options))
-            return set(sockets.listeners_at([packed(ipv4), packed(ipv6)]))
-
-    expected = [(ipv4, 1), (ipv4, 2), (ipv6, 2), (ipv4, 3), (ipv6, 4), (ipv4, 5)]
-    assert lab["a"].namespace.call(listen_and_list) == {(packed(one), port.to_bytes(2)) for one, port in expected}

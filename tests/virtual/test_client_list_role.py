@@ -164,22 +164,24 @@ def test_a_failing_check_prevents_a_draining_and_one_that_excludes_ends_even_a_s
 
 
 @pytest.mark.sampled(2)
-@pytest.mark.parametrize("demotion, reason", [(127, ""), (128, "the health check db failed")])
-def test_a_failing_check_ends_a_draining_only_if_the_host_cannot_serve(world, role, demotion, reason):
+@pytest.mark.parametrize("demotion, reason", [(127, ""), (128, "the health check db timed out")])
+def test_a_check_ends_a_draining_only_if_it_times_out_and_the_host_cannot_serve(world, role, demotion, reason):
     (a,) = world.start_group(1, drain_for="1m", health_checks=[CHECK | {"name": "db", "demotion": demotion}])
-    assert role(a).failed_check == ""
     a.service().exit_code = 1
     world.until(lambda: role(a).must_not_begin_draining)
-    assert role(a).failed_check == reason
+    assert role(a).must_not_drain == ""
+    a.service().takes_s = 60
+    world.run(10)
+    assert role(a).must_not_drain == reason
 
 
-def test_a_failing_check_ends_no_draining_while_enough_others_pass(world, role):
+def test_a_check_that_times_out_ends_no_draining_while_enough_others_pass(world, role):
     spare = CHECK | {"name": "spare", "exec": {"command": ["/spare"]}}
     (a,) = world.start_group(1, drain_for="1m", health_checks=[CHECK, spare], required_checks=1)
     for program, has_failed in ("/service", False), ("/spare", True):
-        a.service(program).exit_code = 1
-        world.run(0.5)
-        assert bool(role(a).failed_check) == has_failed
+        a.service(program).takes_s = 60
+        world.run(10)
+        assert bool(role(a).must_not_drain) == has_failed
 
 
 @pytest.mark.parametrize("has_client_list", [True])

@@ -48,8 +48,6 @@ class Kernel:
         self.desired = {}
         self.translated = set()
         self.without_socket = {}
-        self.listeners = {(address.packed, (80).to_bytes(2)) for address in (VIP4, VIP6)}
-        self.container_listens = True
         self.conflict = ""
         self.probes = []
         self.is_filtered = self.is_shared = self.refuses = False
@@ -80,11 +78,7 @@ class Kernel:
         await asyncio.sleep(0.4)
         sockets = {key: key for key in self._member.sockets if server_of(key) in addresses}
         translated = {key: entry(key, container=bytes(4)) for key in self.translated if server_of(key) in addresses}
-        return None if self.refuses else Connections(sockets, translated, self.is_shared, self.listeners)
-
-    async def is_refused(self, address, port):
-        assert (address, port) == (bytes(4), 80)
-        return not self.container_listens
+        return None if self.refuses else Connections(sockets, translated, self.is_shared)
 
     async def delete(self, entries):
         self.translated -= {one.identity for one in entries}
@@ -458,65 +452,6 @@ async def test_a_resignation_ends_a_draining_even_if_it_is_undone_at_once():
         await asyncio.sleep(0.01)
     await asyncio.sleep(1)
     assert status(a, "state", "reason") == ("Idle", "this host resigned")
-
-
-def fail_check(member):
-    member.role = member.role._replace(failed_check="of a check")
-    member.group.review()
-
-
-@pytest.mark.parametrize(
-    "listens, has_container, container_listens, continues",
-    [
-        (True, True, True, False),
-        (True, False, False, False),
-        (True, True, False, True),
-        (False, False, True, True),
-    ],
-    ids=["sick", "a container without clients stops", "soft stop of a container", "soft stop"],
-)
-@on_virtual_clock
-async def test_a_failed_check_ends_a_draining_unless_the_listener_is_closed(
-    listens, has_container, container_listens, continues
-):
-    a, b = await draining_members(config=replace(DRAINING, addresses=(VIP4,)))
-    a.kernel.translated = {POD} if has_container else set()
-    a.kernel.container_listens = container_listens
-    await hand_over(a, b)
-    if not listens:
-        a.kernel.listeners = set()
-    fail_check(a)
-    await asyncio.sleep(0.41)  # One census.
-    assert bool(b.kernel.of_kind(Passed)) == continues
-    await asyncio.sleep(1)
-    assert status(a, "state", "reason") == (("Draining", "") if continues else ("Idle", "of a check"))
-
-
-@on_virtual_clock
-async def test_an_outgoing_connection_is_no_sign_of_a_soft_stop():
-    a, b = await draining_members()
-    await hand_over(a, b)
-    a.sockets.add(V4[:-2] + (50000).to_bytes(2))
-    fail_check(a)
-    await asyncio.sleep(2)
-    assert status(a, "state") == ("Idle",)
-
-
-@on_virtual_clock
-async def test_a_soft_stop_is_excused_until_the_check_has_passed_again():
-    a, b = await draining_members()
-    await hand_over(a, b)
-    listeners, a.kernel.listeners = a.kernel.listeners, set()
-    fail_check(a)
-    await asyncio.sleep(1)
-    a.kernel.listeners = listeners
-    await asyncio.sleep(2)
-    a.role = a.role._replace(failed_check="")
-    await asyncio.sleep(1)
-    assert status(a, "state") == ("Draining",)
-    fail_check(a)
-    await asyncio.sleep(1)
-    assert status(a, "state") == ("Idle",)
 
 
 def entry(key, state=conntrack.ESTABLISHED, *, is_liberal=False, container=b""):
