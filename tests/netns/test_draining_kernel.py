@@ -242,6 +242,7 @@ def test_rules_that_another_program_removes_return_and_intact_ones_stay(lab):
         await reach(kernel, served())
         written = ruleset(lab["a"])
         lab["a"].namespace.run("nft", "flush ruleset")
+        kernel.review_tables()
         await until(lambda: ruleset(lab["a"]) == written)
         before = lab["a"].namespace.run("nft", "-a", "list", "table", "ip", "t")
         await reach(kernel, served(), Tracked((packed("fd77::1:1"),)))

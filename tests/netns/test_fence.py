@@ -368,6 +368,7 @@ From outside, only chance hits the moment.
 def test_a_flush_right_after_a_write_is_counted_too(lab: Lab) -> None:
     member = Sidecar(lab, lab["a"], [group(**STEADY)]).start(under=[sys.executable, "-c", FLUSHED_AT_ONCE])
     fenced(member)
+    time.sleep(0.5)  # The kernel's notification of the same flush must not count again.
     assert member.status()["fence"]["rebuilt"] == 1
 
 

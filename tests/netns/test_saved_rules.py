@@ -41,3 +41,7 @@ def test_the_tables_of_the_detour(lab, nft):
 
 def test_the_tables_of_a_draining(lab, nft):
     saved_rules.check_draining(lab, nft)
+
+
+def test_the_tables_of_a_hold_and_of_a_relay(lab, nft):
+    saved_rules.check_relay(lab, nft)

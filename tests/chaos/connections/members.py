@@ -70,7 +70,7 @@ class Members:
             command = ["test", "!", "-e", str(self.sickness(name))]
             check = {"name": "server", "exec": {"command": command}, "timeout": "20s", "failure_threshold": 1}
             for settings in (tested, twin):
-                settings["health_checks"] = [check | {"period": "1s"}]
+                settings["health_checks"] = [check | {"period": "1s", "demotion": "Exclude"}]
         if self._setup.drains and not self._plan.is_draining_off:
             tested["drain_for"] = "1h"
         return [tested, twin | {"reset_after": "Never"}]

@@ -42,6 +42,7 @@ def play_round(plan, keep, sources=SOURCES, older=None, *, always_keep=False):
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     setup = SETUPS[plan.setup]
     record = rules.Record(has_hook=setup.has_hook, drains=setup.drains and not plan.is_draining_off)
+    record.relays = not (setup.has_hook or setup.policy or setup.gateway or setup.has_source_routing)
     wait = partial(wait_running, record)
     began_s = time.monotonic()
     violations = []

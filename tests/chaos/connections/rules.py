@@ -19,13 +19,15 @@ Spread. A connection from outside to a spread address depends only on the node o
 The egress connection of a pod needs no comparison. It survives every fault that leaves its own node running.
 
 Besides the clients that connect between the faults, a *stream* of short and long connections begins all the time. These
-have no twins. Those that a stand-in accepts may be lost, so they are only counted, but none may hang.
+have no twins. Those that a stand-in accepts may be lost in a long fault, but none may hang.
 
 Brief fault. With a hook, a pause, a cut or a hung sidecar of up to 2 s costs no connection, whenever it was opened.
 
+Pause. Without a hook, a server on plain hosts loses no connection that opens during a pause of up to 2 s.
+
 Draining. With ``drain_for``, planned moves cost no connection of a client outside the group. Whatever fault follows,
-the rules above still apply. A former master whose health check fails stops answering with errors. ``compare.py`` counts
-the failed requests beside those without the setting.
+the rules above still apply. A former master whose health check excludes it stops answering with errors. ``compare.py``
+counts the failed requests beside those without the setting.
 
 ``elections.py`` has the rules for masters and hooks.
 """
@@ -51,6 +53,8 @@ SICK_DUE_S = 3.0
 """When a sick host has to stop serving. Its health check runs every second."""
 BRIEF_S = 2.0
 """A group with a hook sits out an interruption of this length."""
+RELAY_S = 30.0
+"""For how long after a pause the stand-in keeps its connections."""
 MAX_RETURNS = 2
 RETURN_WINDOW_S = 60.0
 SHARE_S = 1.0
@@ -192,6 +196,8 @@ class Record:
     faults: list[Fault] = field(default_factory=list)
     has_hook: bool = False
     drains: bool = False
+    relays: bool = False
+    """Whether a stand-in has to keep the connections that it has accepted."""
     calls: list[Call] = field(default_factory=list)
     states: dict[str, dict[str, str]] = field(default_factory=dict)
     """The state of each running member at the end, by group."""
@@ -259,7 +265,12 @@ def _rules_for(connection):
         return [("Never", _woken), ("Never", _false_alarm)]
     draining = [("Draining", _lost_in_move), ("Draining", _kept_on_sick_host)]
     if connection.is_of_stream:
-        return [("No hang", _hang_in_stream), ("Brief fault", _lost_in_brief_fault), *draining]
+        return [
+            ("No hang", _hang_in_stream),
+            ("Brief fault", _lost_in_brief_fault),
+            ("Pause", _lost_in_pause),
+            *draining,
+        ]
     return [
         ("No hang", _hang),
         ("No false alarm", _false_alarm),
@@ -311,6 +322,19 @@ def _lost_in_brief_fault(record, connection):
     # The reset of an older connection may be a late effect of the previous fault.
     is_recent = place == 0 or connection.opened_s > record.faults[place - 1].settled_s + SHARE_S
     return f"lost in a {fault.name} of {fault.victim}" if is_recent and record.is_sat_out(fault) else ""
+
+
+def _lost_in_pause(record, connection):
+    """A later fault may end the connection, and so may the limit of the relay, or a master that does not return."""
+    if connection.survived or not record.relays or any(one.forgoes_return for one in record.step_downs):
+        return ""
+    for fault, next_s in zip(record.faults, [*(one.began_s for one in record.faults[1:]), math.inf], strict=False):
+        is_brief = fault.name == "pause" and fault.ended_s - fault.began_s <= BRIEF_S
+        is_prompt = record.stalled_s(fault.began_s, fault.ended_s + 1) < BUSY_S
+        has_opened_in_it = fault.began_s <= connection.opened_s <= fault.ended_s
+        if is_brief and is_prompt and has_opened_in_it and connection.reset_s < min(next_s, fault.ended_s + RELAY_S):
+            return f"opened in a pause of {fault.victim}, and lost"
+    return ""
 
 
 def _woken(record, connection):

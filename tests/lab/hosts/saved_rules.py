@@ -8,6 +8,7 @@ import re
 import socket
 from functools import partial
 
+from lab.hosts import relays
 from lab.hosts.draining import LOCAL, ruleset, start, wait_in_ruleset
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
@@ -88,7 +89,17 @@ def check_draining(lab, nft=("nft",)):
             assert_serves(lab, boot_with_rules_of(lab, member.host, nft))
 
 
+def check_relay(lab, nft=("nft",)):
+    with serve(lab["a"].namespace, "a"), serve(lab["b"].namespace, "b"), Clients(lab.client.namespace) as clients:
+        a, b = relays.start(lab, addresses=LOCAL)
+        with relays.paused(lab, a, b):
+            boot_with_rules_of(lab, b.host, nft)  # It holds its resets.
+        relays.check_pause(lab, clients, a, b, LOCAL)
+        for member in a, b:
+            assert_serves(lab, boot_with_rules_of(lab, member.host, nft))
+
+
 def check_all():
-    for check in check_fence, check_detour, check_draining:
+    for check in check_fence, check_detour, check_draining, check_relay:
         with Lab.simple(2) as lab:
             check(lab)

@@ -16,7 +16,7 @@ def _attribute(name):
     return struct.pack("=HH", 4 + len(name) + 1, _NAME) + name.encode() + b"\0"
 
 
-def _misspell(names):
+def misspell(names):
     send = socket.socket.send
 
     def send_misspelled(channel, data, *flags):
@@ -29,5 +29,5 @@ def _misspell(names):
 
 
 if __name__ == "__main__":
-    _misspell(sys.argv.pop(1).split(","))
+    misspell(sys.argv.pop(1).split(","))
     runpy.run_module("carp_detour", run_name="__main__")

@@ -250,6 +250,19 @@ def test_a_loss_belongs_to_the_last_fault_before_it_and_is_counted_by_when_the_c
 @pytest.mark.parametrize(
     "facts, expected",
     [
+        ({"relays": True, "faults": [PAUSE]}, ["Pause"]),
+        ({"relays": True, "faults": [PAUSE, Fault("death", "b", 12.5, 20)]}, []),
+        ({"relays": True, "faults": [PAUSE._replace(ended_s=12.9)]}, []),
+        ({"faults": [PAUSE]}, []),
+    ],
+)
+def test_a_connection_that_opens_in_a_brief_pause_has_to_survive(facts, expected):
+    assert broken(replace(STREAMED, opened_s=10.5, reset_s=13), **facts) == expected
+
+
+@pytest.mark.parametrize(
+    "facts, expected",
+    [
         ({"has_hook": True, "faults": [PAUSE]}, ["Brief fault"]),
         ({"has_hook": True, "faults": [PAUSE], "stalls": [(11, 0.5)]}, []),
         ({"has_hook": True, "faults": [PAUSE._replace(name="link-down")]}, []),

@@ -1,12 +1,13 @@
 """The daemon's entry point to connection draining, which owns the IO that all groups share."""
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 
 from carp_common.kernel import nft_encoding as nft
 from carp_sidecar.clients.draining.census import Census
 from carp_sidecar.clients.draining.drain import Shared
 from carp_sidecar.clients.draining.group import GroupDrainer
 from carp_sidecar.clients.draining.kernel import DrainKernel
+from carp_sidecar.clients.draining.passing import Wake
 from carp_sidecar.clients.draining.prober import Prober
 from carp_sidecar.clients.member import Drainer, Member
 from carp_sidecar.clients.upstream import Upstream
@@ -24,9 +25,7 @@ class Draining:
         self.kernel = DrainKernel(tables, record)
         self._shared = Shared(self.kernel, Census(), Prober(tables))
 
-    def drainer(
-        self, member: Member, upstream: Upstream, wake: Callable[[Collection[bytes]], object]
-    ) -> Drainer:
+    def drainer(self, member: Member, upstream: Upstream, wake: Wake) -> Drainer:
         """Return the object that manages the connection draining of one group.
 
         The callback ``wake`` sends TCP keep-alives to the group's clients at some addresses.
