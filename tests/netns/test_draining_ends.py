@@ -186,6 +186,22 @@ def test_the_rules_return_after_a_flush(lab, clients, host):
 
 
 @pytest.mark.slow
+def test_the_status_counts_the_connections_that_a_flush_on_the_master_has_reset(lab, clients):
+    a, b = start(lab, **PATIENT)
+    sending, idle = ([clients.connect(address) for address in LOCAL] for _ in range(2))
+    wait_copied(b, 4)
+    hand_over(a, b)
+    wait_draining(a, "Draining", connections=4)
+    time.sleep(2)  # The master tickles all clients once.
+    b.freeze()
+    b.host.namespace.run("nft", "flush ruleset")
+    assert set(map(ask, sending)) == {"ConnectionResetError"}
+    b.thaw()
+    assert "another program had removed" in wait_draining(a, "Draining", connections=2, reset=2)["reason"]
+    assert list(map(ask, idle)) == ["a", "a"]
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "removal",
     ["ip $family rule flush protocol 112", "ip $family route flush table 1073741936"],

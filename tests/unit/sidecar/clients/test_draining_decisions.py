@@ -43,6 +43,7 @@ class Kernel:
     """The kernel and the census of one member. A probe returns if the master passes packets, and the path works."""
 
     problem = ""
+    losses = 0
 
     def __init__(self, member, network):
         self.desired = {}
