@@ -1,4 +1,4 @@
-"""Runs on Debian's kernel in QEMU: loads all our tables, and checks a reset, a handover, a fence, egress and spread.
+"""Runs on Debian's kernel in QEMU: loads all our tables, and checks each feature that needs them.
 
 It prints one line of JSON for each check, with the problem that it has found.
 """
@@ -112,7 +112,19 @@ def saved_rule_sets():
     saved_rules.check_all()
 
 
-CHECKS = tables, saved_rule_sets, closed_connections, labels, reset, handover_and_fence, egress
+def notifications():
+    """The sidecar tells its own transactions from those of others, and follows single rules."""
+    with Lab.simple(2) as lab:
+        a, _ = start_cluster(lab, mac_address="Auto", **CALM)
+        a.wait_for(lambda one: one["virtual_mac"] and one["fence"]["active"] == "Nftables", "is ready", WAIT_S)
+        assert a.status()["fence"]["rebuilt"] == 0
+        a.host.namespace.run("nft", f"flush table inet {a.status()['fence']['table']}")
+        wait_until(lambda: a.status()["fence"]["rebuilt"] == 1, WAIT_S, "the rules are back")
+        a.host.namespace.run("nft", "table inet wall { chain input { iifname eth0 drop; }; }")
+        a.wait_for(lambda one: not one["virtual_mac"], "has the MAC of the interface", WAIT_S)
+
+
+CHECKS = tables, saved_rule_sets, notifications, closed_connections, labels, reset, handover_and_fence, egress
 
 
 def main():
