@@ -12,7 +12,12 @@ from lab.traffic.silent_clients import LIMIT_S, wait_rules
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.slow]
 
 FILLER = "".join(f"ip daddr 10.96.{number >> 8}.{number & 255} tcp dport 80 accept\n" for number in range(10_000))
-FIREWALL = f"table inet wall {{\nset nics {{ type ifname; }}\nchain input {{ iifname @nics drop; }}\nchain other {{\n{FILLER}}}\n}}\n"
+FIREWALL = f"""table inet wall {{
+    set nics {{ type ifname; }}
+    chain input {{ iifname @nics drop; }}
+    chain other {{ {FILLER} }}
+}}
+"""
 NEW_RULE = "add rule inet wall input iifname eth0 drop\n"
 
 

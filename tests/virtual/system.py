@@ -222,7 +222,10 @@ def stand_ins(clock, dice):
         (ClientSensor, SensorWithoutPackets),
         (extend_transaction, lambda transaction, _: transaction),
         (read_host_ports, list),
-        (interface_scanner.InterfaceScanner, lambda: SimpleNamespace(sockets=(), rule_sets=(), note_nftables=None)),
+        (
+            interface_scanner.InterfaceScanner,
+            lambda: SimpleNamespace(sockets=(), rule_sets=(), note_nftables=None, close=lambda: None),
+        ),
         (KernelEvents, events_of_kernel),
     ]
 

@@ -140,10 +140,10 @@ def obstacles(role):
     return role.must_not_drain, role.must_not_begin_draining
 
 
-def test_only_a_group_that_drains_names_an_own_address_for_each_family(world, role):
+def test_only_a_group_that_drains_or_relays_names_an_own_address_for_each_family(world, role):
     (a,) = world.add_hosts(1)
     web = group(addresses=[VIP4, "10.77.0.101", VIP6], drain_for="1m")
-    plain = group("plain", 2, addresses=["10.77.0.102"])
+    plain = group("plain", 2, addresses=["10.77.0.102"], host_ports="Closed")
     absent = group("absent", 3, addresses=["10.77.0.103"], interface="eth7", drain_for="1m")
     a.configure(web, plain, absent).start()
     world.run(2)
@@ -232,6 +232,7 @@ class KernelWithOneSocket:
     """Stands for all IO of the draining. Each probe returns."""
 
     problem = ""
+    losses = 0
 
     def __init__(self):
         self.sockets = {ip_address("10.77.0.200").packed + ip_address(VIP4).packed + bytes(4): b"handle"}

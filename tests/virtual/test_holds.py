@@ -108,14 +108,15 @@ def test_a_gateway_does_not_hold_after_a_handover(world, resumed):
 
 @pytest.mark.parametrize(
     "pause_s, kind, holds",
-    [(0.3, "gateway", True), (0.2, "gateway", False), (0.3, "server", False), (0.3, "node", False), (0.3, "0s", False)],
+    [(0.3, "gateway", True), (0.2, "gateway", False), (0.3, "server", True), (0.3, "node", False), (0.3, "0s", False)],
 )
-def test_a_gateway_that_has_missed_an_advert_holds_in_case_it_was_replaced(
+def test_a_gateway_or_a_server_that_has_missed_an_advert_holds_in_case_it_was_replaced(
     world, monkeypatch, resumed, pause_s, kind, holds
 ):
     if kind == "node":
         use_groups_of_operator(monkeypatch)
-    a, _ = start(world) if kind == "server" else start_gateways(world, reset_after="0s" if kind == "0s" else "3s")
+    fields = {"reset_after": "0s" if kind == "0s" else "3s", "host_ports": "Closed"}
+    a, _ = start(world) if kind == "server" else start_gateways(world, **fields)
     a.wait_for_advert()
     a.freeze(pause_s)
     world.run(pause_s + 0.9)

@@ -141,7 +141,8 @@ def silence(host):
 
 
 def silenced(host):
-    return {str(ip_address(key)) for keys in silence(host).sets.values() for key in keys} if silence(host) else set()
+    sets = silence(host).sets if silence(host) else {}
+    return {str(ip_address(key)) for name in ("addresses4", "addresses6") for key in sets.get(name, ())}
 
 
 def test_a_node_drops_its_resets_at_each_address_until_that_has_rules_for_egress(world):
@@ -165,6 +166,7 @@ def test_only_bare_resets_and_port_unreachable_from_the_ports_of_blocks_are_drop
     world.run(0.1)
     (rules,) = silence(a).chains.values()
     assert [describe(rule) for rule in rules] == [
+        "genuine, pass",
         "meta == 02, addresses4, meta == 06, @13 != 00, @13 == 00, @0 >= 0400, drop",
         "meta == 02, addresses4, meta == 01, @0 == 03, @1 == 03, @30 >= 0400, drop",
         "meta == 0a, addresses6, meta == 06, @13 != 00, @13 == 00, @0 >= 0400, drop",
