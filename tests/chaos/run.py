@@ -24,6 +24,7 @@ address that never moves. A connection to a spread address, and a pod's egress c
 have to survive as long as the pod's node.
 A further client keeps opening connections, also during the faults. With a hook, a pause,
 a cut or a hung sidecar of up to 2 s must cost none of them, and run no hook.
+Without a hook, a pause of up to 2 s must cost a server none of those that open during it.
 With drain_for, planned moves must cost none, also with policy routing and reused ports.
 Such a round is played again without the setting, and must not have more failed requests.
 rules.py and elections.py in tests/chaos/connections have the rules. Time limits grow by the

@@ -73,6 +73,17 @@ def test_no_host_makes_a_conntrack_entry_and_a_client_can_reuse_its_port(lab, cl
 
 
 @pytest.mark.acceptance
+def test_the_connections_continue_after_a_lost_carrier(lab, clients):
+    a, b = relays.start(lab, addresses=LOCAL)
+    lab.unplug(a.host)
+    b.wait_state("MASTER", LIMIT_S)
+    interim = [clients.connect(address) for address in LOCAL]
+    lab.heal(a.host)
+    wait_master(a, b)
+    assert list(map(ask, interim)) == ["b", "b"]
+
+
+@pytest.mark.acceptance
 def test_a_handshake_may_complete_after_the_return(lab, clients):
     a, b = relays.start(lab, addresses=LOCAL)
     client = lab.client.namespace
