@@ -208,7 +208,7 @@ def test_a_pair_with_the_last_release_is_green_and_rests_when_a_switch_is_off(si
         first.wait_serving()
     time.sleep(15)  # A missing backup would be a fault by then.
     assert [gateway.sidecar.cli("status", "--check").returncode for gateway in gateways] == [0, 0]
-    assert first.sidecar.group("inside")["failover"]["successor"] == ("10.0.0.3" if old else None)
+    assert first.sidecar.group("inside")["failover"]["successor"] == "10.0.0.3"
     for gateway in second, first:
         lab.unplug(gateway.host, "eth1")
     time.sleep(8)
