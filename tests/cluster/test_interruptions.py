@@ -1,17 +1,20 @@
 """A node that stands still costs no connection, and the clients of a dead one are reset in time."""
 
+import contextlib
 import shlex
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from lab.clusters import spread as spreading
 from lab.clusters.interruptions import Clients, make_master, pause, placed_service
-from lab.clusters.real_cluster import READY_S
+from lab.clusters.real_cluster import READY_S, VIP
 from lab.clusters.survival import power_off, wait_detours
 from lab.documentation import code_blocks
 from lab.hosts.namespace import wait_until
 from lab.kube.services import POOL
+from lab.traffic import silent_clients
 
 pytestmark = [
     pytest.mark.acceptance,
@@ -38,6 +41,23 @@ def test_a_short_pause_of_the_master_costs_no_connection(web, policy, spread, re
                 pause(web, web.holders(address)[0], seconds)
                 assert clients.lost() == [], f"after {seconds} s"
                 wait_detours(web, address)
+
+
+def test_a_program_of_a_node_keeps_the_connections_that_it_has_accepted_in_a_pause(kubecarp):
+    (master,) = kubecarp.holders(VIP)
+    with contextlib.ExitStack() as stack:
+        for node in kubecarp.nodes:
+            stack.enter_context(silent_clients.serve(kubecarp[node].host.namespace, node))
+        clients = stack.enter_context(silent_clients.Clients(kubecarp.client.namespace))
+        with ThreadPoolExecutor() as thread:
+            pausing = thread.submit(pause, kubecarp, master, 2)
+            time.sleep(1)
+            connection = clients.connect(VIP)
+            interim = silent_clients.ask(connection)
+            pausing.result()
+        wait_until(lambda: kubecarp.holders(VIP) == [master], READY_S, "the master has returned", 0.2)
+        time.sleep(5)
+        assert silent_clients.ask(connection) == interim != master
 
 
 @pytest.mark.parametrize("policy, master", [("Cluster", "node-1"), ("Cluster", "node-3"), ("Local", "node-3")])
