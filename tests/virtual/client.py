@@ -13,6 +13,7 @@ from carp_common.frames import (
 from carp_protocol.errors import BadPacket
 from carp_sidecar.demo.simulated.world import CLIENT
 
+OWN_ADDRESS = "10.77.0.200"
 ASK_EVERY_S = 1.0
 """Like Linux, a client that gets no reply asks for the MAC again each second."""
 NEIGHBOR_TYPES = (b"\x08\x06", b"\x86\xdd")
@@ -33,6 +34,8 @@ class Client:
         self.port = segment.add_port(number, f"02:00:00:00:c8:{len(segment.ports):02x}", self)
         self.is_sending = True
         """Whether the hosts notice the pings. If not, the client stands for one with an idle connection."""
+        self.ignores_announcements = False
+        """Like some routers, it then learns only from the ARP frames for its own address."""
         self.connections = {}
         """Those of ``tcp.py``, by key."""
         segment.clients.append(self)
@@ -77,7 +80,7 @@ class Client:
 
     def ask(self):
         if ip_address(self.address).version == 4:
-            self.port.send(arp_request(self.port.mac, "10.77.0.200", self.address))
+            self.port.send(arp_request(self.port.mac, OWN_ADDRESS, self.address))
         else:
             self.port.send(neighbor_solicitation(self.port.mac, "fd77::200", self.address))
 
@@ -94,6 +97,8 @@ class Client:
         try:
             heard = decode_frame_untrusted(frame)
         except BadPacket:
+            return
+        if self.ignores_announcements and frame[38:42] != ip_address(OWN_ADDRESS).packed:
             return
         if not isinstance(heard, ReceivedAdvert) and heard.address == self.address:
             self._mac = mac_to_bytes(heard.mac)

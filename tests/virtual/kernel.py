@@ -48,6 +48,8 @@ class Kernel:
         """The values that differ from 0, by their path below /proc/sys/net."""
         self.default_routes = set()
         """The names of the interfaces that have an IPv4 default route."""
+        self.gateway = "0.0.0.0"
+        """The next hop of those routes."""
         self.ipv6_default_routes = set()
         """The same for a static IPv6 default route."""
         self.ports = {}
@@ -219,7 +221,8 @@ class Kernel:
         """The content of a file below /proc. Only the routes have one."""
         if path != "/proc/net/route":
             return b""
-        rows = [f"{name}\t00000000\t00000000\t0001\t0\t0\t0\t00000000\n" for name in sorted(self.default_routes)]
+        gateway = socket.inet_aton(self.gateway)[::-1].hex()
+        rows = [f"{name}\t00000000\t{gateway}\t0001\t0\t0\t0\t00000000\n" for name in sorted(self.default_routes)]
         with_subnet = [link for link in self.links if link.up and self.destinations_over(link.index, 4)]
         rows += [f"{link.name}\t00004D0A\t00000000\t0001\t0\t0\t0\t00FFFFFF\n" for link in with_subnet]
         return "".join([ROUTE_HEADING, *rows]).encode()

@@ -73,6 +73,7 @@ def test_no_connection_is_lost_if_the_master_is_back_in_time_or_only_a_backup_is
         interrupt(world, host, world.dice.choice(INTERRUPTIONS), world.dice.uniform(0.1, longest_s))
         world.run(DUE_S + 3)
         assert all(connection.works for connection in connections)
+        world.run(max(one.group()["flapping_s"] for one in world.hosts))  # There is no third return in a minute.
 
 
 @pytest.mark.parametrize("seed", SEEDS)

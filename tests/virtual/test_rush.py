@@ -41,8 +41,8 @@ def start(world, advskews=(16, 96), **fields):
 def announcements(world, host, vhid):
     address = bytes([10, 77, 0, 100 + vhid])
     frames = ((at, frame) for at, port, frame in world.lan.frames if port is host.port())
-    requests = ((at, frame) for at, frame in frames if frame[12:14] == b"\x08\x06" and frame[21] == 1)
-    return [at for at, frame in requests if frame[28:32] == frame[38:42] == address]
+    arp = ((at, frame) for at, frame in frames if frame[12:14] == b"\x08\x06")
+    return [at for at, frame in arp if frame[28:32] == frame[38:42] == address]
 
 
 def adverts(world, host, vhid):
@@ -73,7 +73,7 @@ def test_a_single_group_repeats_its_packets_on_time(world):
     a.cut_power()
     world.run(0.6)
     first, *others = announcements(world, b, EARLY)
-    assert [round(1000 * (at - first)) for at in others] == [1, 3, 7, 15, 31, 63]
+    assert [round(1000 * (at - first)) for at in others] == [7, 31]
     first, second, *_ = adverts(world, b, EARLY)
     assert second - first == pytest.approx(0.01, abs=0.001)
 
@@ -85,7 +85,7 @@ def test_only_the_first_repetition_of_an_announcement_waits_for_a_rush(world):
     b.loop.call(b.daemon._services.rush.join, "another group")
     world.run(0.2)
     first, *others = announcements(world, b, EARLY)
-    assert [round(1000 * (at - first)) for at in others] == [1, 3, 7, 15, 31, 63]
+    assert [round(1000 * (at - first)) for at in others] == [7, 31]
 
 
 def test_a_hook_does_not_wait(world):
@@ -101,7 +101,7 @@ def test_a_handover_does_not_wait(world):
     a.stop()
     world.run(0.3)
     first, second, *_ = announcements(world, b, EARLY)
-    assert second - first == pytest.approx(0.001)
+    assert second - first == pytest.approx(0.007)
 
 
 def refuse(host):

@@ -1,0 +1,140 @@
+"""How a master announces its addresses, and that it stays within the ARP limit of a switch."""
+
+import pytest
+
+from carp_common.frames import gratuitous_arp_request
+from lab.hosts.arp_limit import MOST_ARP_FRAMES, busiest_second
+from lab.hosts.sidecar import VIP4, VIP6, group
+from virtual.client import OWN_ADDRESS
+
+MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
+ARP = b"\x08\x06"
+
+
+def addresses(count):
+    return [f"10.77.0.{100 + number}" for number in range(count)]
+
+
+def start(world, members, groups):
+    """Start hosts whose default gateway is the client, and wait until their first bursts are over."""
+    hosts = world.add_hosts(members)
+    for place, host in enumerate(hosts):
+        host.kernel.default_routes.add("eth0")
+        host.kernel.gateway = OWN_ADDRESS
+        host.configure(*(one | {"advskew": place * 40} for one in groups))
+    world.start_in_order(*hosts)
+    world.run(5)
+    return hosts
+
+
+def most_frames(world, since):
+    return max(
+        busiest_second(
+            [at for at, port, frame in world.lan.frames if at >= since and port is host.port() and frame[12:14] == ARP]
+        )
+        for host in world.hosts
+    )
+
+
+def announcements(world, since, address=VIP4):
+    """The times of the gratuitous ARP frames, counted from the first."""
+    packed = gratuitous_arp_request("02:00:00:00:00:01", address)[28:32]
+    times = [at for at, _, frame in world.lan.frames if at >= since and frame[28:32] == frame[38:42] == packed]
+    return [round(at - times[0], 2) for at in times]
+
+
+def split(world, host):
+    world.partition(host)
+    world.run(2)
+    world.partition()
+
+
+EVENTS = {
+    "death": lambda _, a: a.cut_power(),
+    "stop": lambda _, a: a.stop(),
+    "pause": lambda _, a: a.freeze(1),
+    "short pause": lambda _, a: a.freeze(0.3),
+    "split": split,
+}
+
+
+@MACS
+@pytest.mark.parametrize("event", EVENTS)
+@pytest.mark.parametrize(("members", "groups", "each"), [(2, 1, 1), (2, 1, 4), (6, 1, 2), (6, 1, 4), (6, 4, 1)])
+def test_no_host_exceeds_the_limit_of_a_switch(world, mac, event, members, groups, each):
+    all_addresses = addresses(groups * each)
+    configured = [
+        group(name=f"g{number}", vhid=number + 1, addresses=all_addresses[number::groups], mac_address=mac)
+        for number in range(groups)
+    ]
+    a, *_ = start(world, members, configured)
+    clients = [world.client(address) for address in all_addresses]
+    world.run(2)
+    began = world.now
+    EVENTS[event](world, a)
+    world.run(6)
+
+    assert most_frames(world, began) <= MOST_ARP_FRAMES
+    assert all(client.server for client in clients)
+
+
+def test_a_master_announces_in_a_burst_and_then_once_a_minute(world):
+    """A switch forgets a MAC after five minutes, and a router after twenty."""
+    a, _ = start(world, 2, [group(advertisement_interval="5s")])
+    began = world.now
+    a.stop()
+    world.run(130)
+    assert announcements(world, began) == [0, 0.01, 0.03, 1.1, 2.2, 4, 64, 64, 124, 124]
+
+
+def test_ipv6_is_announced_in_every_step(world):
+    a, b = start(world, 2, [group(addresses=[VIP6], mac_address="Interface")])
+    began = world.now
+    a.stop()
+    world.run(5)
+    adverts = [frame for at, port, frame in world.lan.frames if at > began and port is b.port() and frame[:2] == b"33"]
+    assert sum(frame[20] == 58 and frame[54] == 136 for frame in adverts) == 10
+
+
+def test_an_address_that_joins_others_is_announced_alone(world):
+    """Or a thousand Services, created one after the other, would flood the network with what it knows."""
+    (a,) = start(world, 1, [group()])
+    began = world.now
+    a.reload(group(addresses=addresses(2)))
+    world.run(5)
+    assert announcements(world, began) == []
+    assert len(announcements(world, began, addresses(2)[1])) >= 5
+
+
+@MACS
+def test_many_addresses_do_not_wait_for_the_limit(world, mac):
+    a, _ = start(world, 2, [group(addresses=addresses(20), mac_address=mac)])
+    began = world.now
+    a.cut_power()
+    world.run(0.4)
+    assert {len(announcements(world, began, address)) for address in addresses(20)} == {3}
+
+
+@pytest.mark.parametrize("count", [1, 4])
+def test_a_gateway_that_ignores_announcements_is_told_directly(world, count):
+    a, _ = start(world, 2, [group(addresses=addresses(count), mac_address="Interface")])
+    client = world.client(addresses(count)[-1])
+    world.run(2)
+    client.ignores_announcements = True
+    client.ask = lambda: None  # Its cache entry lasts for minutes.
+    began = world.now
+    a.cut_power()
+    world.run(2)
+    assert client.server == "b"
+    assert client.outage_s(began) < 0.3
+
+
+@pytest.mark.parametrize("count", [1, 4])
+def test_a_late_claim_of_the_former_master_is_corrected(world, count):
+    a, _ = start(world, 2, [group(addresses=addresses(count), mac_address="Interface")])
+    a.request("handover")
+    world.run(0.05)
+    began = world.now
+    a.port().send(gratuitous_arp_request(a.port().mac, VIP4))
+    assert world.watch(0.3)[-1] == "b"
+    assert world.client().outage_s(began) < 0.005
