@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_common.frames import gratuitous_arp_request
+from carp_common.frames import arp_request, gratuitous_arp_request
 from lab.hosts.arp_limit import MOST_ARP_FRAMES, busiest_second
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.client import OWN_ADDRESS
@@ -60,7 +60,7 @@ EVENTS = {
 
 @MACS
 @pytest.mark.parametrize("event", EVENTS)
-@pytest.mark.parametrize(("members", "groups", "each"), [(2, 1, 1), (2, 1, 4), (6, 1, 2), (6, 1, 4), (6, 4, 1)])
+@pytest.mark.parametrize("members, groups, each", [(2, 1, 1), (2, 1, 4), (6, 1, 2), (6, 1, 4), (6, 4, 1)])
 def test_no_host_exceeds_the_limit_of_a_switch(world, mac, event, members, groups, each):
     all_addresses = addresses(groups * each)
     configured = [
@@ -138,3 +138,13 @@ def test_a_late_claim_of_the_former_master_is_corrected(world, count):
     a.port().send(gratuitous_arp_request(a.port().mac, VIP4))
     assert world.watch(0.3)[-1] == "b"
     assert world.client().outage_s(began) < 0.005
+
+
+def test_an_unrelated_reply_of_the_master_does_not_delay_the_detection_of_its_death(world):
+    a, b = start(world, 2, [group()])
+    a.wait_for_advert()
+    world.run(0.1)
+    b.port().send(arp_request(b.port().mac, b.address, a.address))
+    world.run(0.01)
+    a.cut_power()
+    assert world.watch(0.25)[-1] == "b"

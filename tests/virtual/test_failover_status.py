@@ -111,6 +111,7 @@ def test_a_reload_of_the_master_gives_an_old_backup_time_to_follow(world):
     a, b = world.start_group(2, advertisement_interval="1s")
     world.run(11)
     a.reload(group(advskew=0, addresses=[VIP4, SECOND], advertisement_interval="1s"))
+    world.until(lambda: a.has(SECOND))
     assert f"the backup {b.address} lacks {SECOND};" in text(a)
     assert shown(a) == (b.address, False)
 

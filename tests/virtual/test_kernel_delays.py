@@ -102,6 +102,7 @@ def test_the_guardian_of_a_killed_master_bows_out_and_cleans_up(world, mac):
 def test_the_guardian_follows_the_addresses_and_forgets_a_group_that_has_handed_over(world):
     a, _ = world.start_group(2)
     a.reload(group(addresses=[VIP4, VIP6]))
+    world.until(lambda: a.has(VIP6))
     assert len(a._guardian._cleanups["web"].addresses) == 2
     a.request("resign")
     world.run(1)

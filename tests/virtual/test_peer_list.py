@@ -252,6 +252,7 @@ def test_a_node_is_not_told_to_edit_the_list_of_its_operator(world, monkeypatch)
 def test_compatible_members_name_the_list_as_the_likely_cause(world):
     authentication = {"mode": "Compatible", "key": "password"}
     fields = {"authentication": authentication, "advertisement_interval": "1s", "mac_address": "Interface"}
+    fields["take_used_addresses"] = True
     a, c = world.add_hosts(2)
     for host, peer in ((a, GONE), (c, a.address)):
         host.configure(unicast(host, peer, **fields))

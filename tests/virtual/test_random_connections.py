@@ -101,7 +101,7 @@ def test_beside_a_detour_a_returning_master_learns_the_clients_of_its_successor_
     a.kernel.tcp.doubt_s = b.kernel.tcp.doubt_s = 0.5
     connect(world)
     a.cut()
-    world.run(1)
+    world.run(0.5)  # With the up to 2 s that follow, the master is still back in time.
     accepted_by_b = connect(world, has_busy=False)
     a.kernel.tcp.accepted.update(one.key for one in accepted_by_b)  # The detour would pass their packets to b.
     known = a.group()["client_list"]["connections"]

@@ -188,7 +188,7 @@ def test_a_pause_between_signing_and_sending_lets_only_one_outdated_advert_out(w
     for host in world.add_hosts(2):
         host.configure(*(group(f"g{n}", n, addresses=[f"10.77.0.{100 + n}"], advskew=host.number) for n in vhids))
     a, _ = world.start_in_order(*world.hosts)
-    world.run(3)
+    world.run(3.1)  # The next packet is then an advert, and no poll of the backups.
     world.lan.frames.clear()
     a.freeze_before_next_advert(2)
     world.run(2.3)

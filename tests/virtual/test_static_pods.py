@@ -83,6 +83,7 @@ def test_the_status_names_the_master_and_the_node_that_then_takes_over(plane):
 def test_another_key_and_a_former_nic_give_two_masters_and_no_backup(plane):
     _, b, c = plane.hosts
     plane.configure(b, interface="eno1")
+    plane.configure(c, take_used_addresses=True)
     c.write_key("aa" * 32)
     plane.start()
     faults = {"Down SplitBrain", "Attention AuthenticationFailed", "Attention MemberNotReady", "Attention NoBackup"}
@@ -100,7 +101,7 @@ def test_another_key_and_a_former_nic_give_two_masters_and_no_backup(plane):
 
 
 def test_a_node_with_another_vhid_is_named_and_not_ready(plane):
-    plane.configure(plane.hosts[2], vhid=9)
+    plane.configure(plane.hosts[2], vhid=9, take_used_addresses=True)
     plane.start()
     assert plane.shown() == ("a", "b", {"Down SplitBrain", "Attention Problem"})
     assert "c has VHID 9" in plane.run("status")[1]
@@ -222,3 +223,12 @@ def test_the_group_can_be_named_and_described_without_the_chart(plane):
         assert (code, "3 of 3 could have the addresses" in text, "operator" in text) == (0, True, False)
     assert json.loads(plane.run("status", "-o", "json")[1])["groups"] == []
     assert "drain --move NODE" in plane.run("handover", "static/control-plane")[1]
+
+
+def test_a_new_node_with_another_vhid_leaves_the_address_to_the_master(plane):
+    plane.configure(plane.hosts[2], vhid=9)
+    plane.start()
+    assert (*plane.shown()[:2], plane.world.masters()) == ("a", "b", "a")
+    assert f"c cannot take over: {VIP4} is in use by" in plane.run("status")[1]
+    assert "c has VHID 9" in plane.run("status")[1]
+    assert plane.unready() == {"c"}

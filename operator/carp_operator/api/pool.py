@@ -21,8 +21,11 @@ from carp_protocol.settings.routes import parse_reply_route, parse_subnet
 
 from .conditions import CONDITION_LIST
 from .errors import BadObject
+from .group import read_addresses
 from .names import SPREAD_ON, SPREAD_TCP
 from .selector import Selector
+
+MAX_USED_ADDRESSES = 256
 
 POOL_STATUS = Record(
     "The observed state of the pool.",
@@ -39,6 +42,18 @@ POOL_STATUS = Record(
     ),
     outsideCount=Number(
         "The number of Services that keep an address which was removed from the pool.", 0, 2**31 - 1
+    ),
+    usedAddresses=ListOf(
+        "The addresses at which another machine has answered. A Service gets one only if it asks "
+        "for it. Remove an item to return its address to the pool.",
+        Record(
+            "One address.",
+            address=Text("The address.", longest=64),
+            mac=Text("The MAC address of that machine.", longest=32),
+            required=("address", "mac"),
+        ),
+        most=MAX_USED_ADDRESSES,
+        atomic=True,
     ),
     conditions=CONDITION_LIST,
 )
@@ -125,6 +140,15 @@ class CarpPool:
     @property
     def usage(self) -> PoolUsage:
         return _USAGE_READER.read(self.status)
+
+    @property
+    def used_addresses(self) -> dict[IPv4Address | IPv6Address, str]:
+        """The addresses in the status at which another machine has answered, with its MAC."""
+        return {
+            address: entry["mac"]
+            for entry in self.status.get("usedAddresses", ())
+            for address in read_addresses([entry["address"]])
+        }
 
     @property
     def reserved(self) -> dict[IPv4Address | IPv6Address, str]:

@@ -10,7 +10,7 @@ from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
 from carp_protocol.settings.config import Exec, HostPorts, Mode
 
-from .member_messages import NO_BACKUP, join_names
+from .member_messages import NO_BACKUP, describe_used_address, join_names
 from .member_status import StatusInput
 from .rollout import has_rolled_out, reconciling, stalled
 from .spec_warnings import spec_warnings
@@ -279,6 +279,11 @@ def ready_condition(inputs: StatusInput) -> Condition:
             f"{master} is the master, but its kernel does not hold {', '.join(missing)}; look at "
             "the log of its sidecar",
         )
+    # The address of a generated group has no clients yet, and its Service is told.
+    for address, mac in inputs.reports[master].unclaimed.items():
+        if mac and not inputs.group.made:
+            message = describe_used_address(inputs.group, address, mac)
+            return Condition(kind, False, Reason.ADDRESS_NOT_HELD, message)
     return Condition(kind, True, Reason.MASTER_ELECTED, f"{master} has the addresses")
 
 

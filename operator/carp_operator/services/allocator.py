@@ -130,9 +130,10 @@ class AddressAllocator:
         return pool is not None and pool.shares_across_namespaces
 
     def is_taken(self, address: Address) -> bool:
-        """Return whether the address is assigned or reserved."""
-        is_reserved = address in self.reserved or address in self.pools.for_api
-        return address in self.users or is_reserved or address in self.kept
+        """Return whether the address is assigned, reserved, or in use by another machine."""
+        pools = self.pools
+        is_reserved = address in self.reserved or address in pools.for_api or address in self.kept
+        return address in self.users or is_reserved or address in pools.skipped
 
     def is_free(self, address: Address) -> bool:
         """Return whether the address is unassigned, unreserved and in no Service's externalIPs."""

@@ -48,6 +48,8 @@ class Pools:
     """The addresses of the control plane that only one Service may get, with its namespace/name."""
     pod_subnets: Collection[str] = ()
     """The ``podCIDRs`` of the nodes. Messages omit them, because clients are not there."""
+    skipped: Mapping[Address, str] = field(default_factory=dict)
+    """The addresses at which another machine has answered, each with its MAC (``probes.py``)."""
 
     def __post_init__(self) -> None:
         self.pools = sorted(self.pools, key=lambda pool: (pool.created, pool.uid, pool.name))

@@ -119,6 +119,7 @@ class AddressSearch:
         )
         message += self._mention_reservation(with_family)
         message += self._mention_external_ips(with_family, version)
+        message += self._mention_skipped(with_family, version)
         return AddressProblem(ServiceReason.POOL_EXHAUSTED, message)
 
     def _explain_unusable(self, pools: Sequence[CarpPool], version: int) -> AddressProblem:
@@ -160,6 +161,16 @@ class AddressSearch:
         for address, service in self._allocator.blocked_by_external_ips():
             if address.version == version and any(address in pool for pool in pools):
                 return f". Service {service.key} blocks {address} with its externalIPs"
+        return ""
+
+    def _mention_skipped(self, pools: Sequence[CarpPool], version: int) -> str:
+        """Return a suffix for a message if the pools skip addresses that other machines have."""
+        for address, mac in self._pools.skipped.items():
+            if address.version == version and any(address in pool for pool in pools):
+                return (
+                    ". It skips the addresses in its status.usedAddresses, such as "
+                    f"{address}, which {mac} had"
+                )
         return ""
 
 

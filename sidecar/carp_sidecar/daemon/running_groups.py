@@ -79,7 +79,7 @@ class RunningGroups:
             # in signed packets), the other members would take those packets for replays.
             self._store.state.begin_epoch()
         self._store.forget_named_macs(config)
-        self._store.forget_other_subnets(config)
+        self._store.forget_unconfigured(config)
         self._store.save()
         await self._restart(restarts)
         await self._add_and_reconfigure(config, running)

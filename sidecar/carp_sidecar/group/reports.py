@@ -88,6 +88,13 @@ class EventReporter:
         """Report that a health check has started to pass or to fail."""
         self._emit("health", check=name, passing=passing, message=message)
 
+    def probed(self, usable: list[str], in_use: dict[str, str]) -> None:
+        """Report the result of the probes before a first claim. ``in_use`` has a MAC by address."""
+        if usable:
+            self._emit("probed", addresses=usable)
+        for address, mac in in_use.items():
+            self._emit("address-in-use", address=address, mac=mac)
+
     def serving(self, addresses_s: float, announcement_s: float) -> None:
         """Report a completed takeover, with the times to add and to announce the addresses."""
         self._emit("serving", took_s=round(addresses_s, 4))

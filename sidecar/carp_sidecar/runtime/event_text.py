@@ -7,7 +7,7 @@ gives its type.
 from collections.abc import Mapping
 from typing import Any
 
-WARNING_EVENTS = frozenset({"split-brain", "address-conflict"})
+WARNING_EVENTS = frozenset({"split-brain", "address-conflict", "address-in-use"})
 """The event types that are always logged as warnings."""
 
 _REASONS = {
@@ -39,6 +39,15 @@ def describe_reason(reason: str) -> str:
     return _REASONS.get(reason, reason)
 
 
+def describe_used_address(address: str, mac: str) -> str:
+    """Explain why this host does not claim an address."""
+    return (
+        f"{address} is in use by {mac}, so this host does not take it; choose a free address, "
+        "remove it from that machine, or set take_used_addresses = true; if that machine should be "
+        "a member, give both the same vhid, key and peers"
+    )
+
+
 def describe_change(change: Mapping[str, Any]) -> str:
     """Describe an event in one line, without its time and the name of its group."""
     match change["event"]:
@@ -68,6 +77,10 @@ def describe_change(change: Mapping[str, Any]) -> str:
                 f"{change['mac']} answers for an address of the group but sends no adverts; "
                 "find that host and take the address from it"
             )
+        case "probed":
+            return f"only members have {', '.join(change['addresses'])}, or nobody does"
+        case "address-in-use":
+            return describe_used_address(change["address"], change["mac"])
         case "health":
             result = "passes" if change["passing"] else "fails"
             return f"health check {change['check']} {result}: {change['message']}"

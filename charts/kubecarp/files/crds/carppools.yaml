@@ -543,6 +543,10 @@ spec:
                           - rule: self.split(' via ').size() == 2 && (self.startsWith('default via ') || isCIDR(self.split('
                               via ')[0]) || isIP(self.split(' via ')[0])) && isIP(self.split(' via ')[1])
                             message: not a route; write default via 198.51.100.1, or 10.9.0.0/16 via 198.51.100.1
+                  takeUsedAddresses:
+                    type: boolean
+                    description: 'Take a new address although another machine answers for it. Set this to take over from a
+                      load balancer that still runs, or if the network answers ARP for every address. Default: False.'
                   detection:
                     type: string
                     maxLength: 8
@@ -639,6 +643,27 @@ spec:
                 minimum: 0
                 maximum: 2147483647
                 description: The number of Services that keep an address which was removed from the pool.
+              usedAddresses:
+                type: array
+                maxItems: 256
+                description: The addresses at which another machine has answered. A Service gets one only if it asks for it.
+                  Remove an item to return its address to the pool.
+                x-kubernetes-list-type: atomic
+                items:
+                  type: object
+                  description: One address.
+                  required:
+                  - address
+                  - mac
+                  properties:
+                    address:
+                      type: string
+                      maxLength: 64
+                      description: The address.
+                    mac:
+                      type: string
+                      maxLength: 32
+                      description: The MAC address of that machine.
               conditions:
                 type: array
                 maxItems: 16

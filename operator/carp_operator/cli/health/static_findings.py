@@ -24,6 +24,7 @@ _CODES: dict[str, str] = {
     notes.CHECK_FAILS: Reason.HEALTH_CHECK_FAILED,
     notes.ANOTHER_KEY: Reason.AUTHENTICATION_FAILED,
     notes.ADDRESS_CONFLICT: Reason.ADDRESS_TAKEN,
+    notes.IN_USE: Reason.ADDRESS_TAKEN,
 }
 
 

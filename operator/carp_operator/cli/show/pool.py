@@ -89,6 +89,10 @@ def render_pool(detail: PoolDetail) -> list[RenderableType]:
         ("Pool", detail.pool.name),
         *(("Addresses", text) for text in detail.ranges),
         ("Assigned", f"{usage.assigned} of {usage.total}"),
+        *(
+            ("Skips", f"{address}, which {mac} had")
+            for address, mac in detail.pool.used_addresses.items()
+        ),
         ("State", detail.state),
     ]
     if preferred := read_preferred_nodes(detail.pool.group):

@@ -359,6 +359,12 @@ async def test_an_invalid_entry_is_left_out_and_its_group_shows_the_error():
 OURS = "/apis/kubecarp.io/v1alpha1"
 
 
+@pytest.fixture(autouse=True)
+def no_wait_for_probes(monkeypatch):
+    """These nodes have no agents, so a Service would learn its address only after the timeout."""
+    monkeypatch.setattr("carp_operator.services.probes._RESULT_TIMEOUT_S", 0.0)
+
+
 async def service_with_refused(path, status=403):
     """A Service waits for its first address, while the API server refuses one path."""
     api = BusyApi()

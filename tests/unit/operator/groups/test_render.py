@@ -39,6 +39,7 @@ FULL: dict[str, Any] = {
     "advertisementInterval": "200ms",
     "preemption": {"enabled": True, "delay": "1m30s"},
     "macAddress": "Interface",
+    "takeUsedAddresses": True,
     "detection": "DeadTime",
     "fence": "Required",
     "resetAfter": "Never",
