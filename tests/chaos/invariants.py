@@ -10,6 +10,7 @@ from itertools import combinations, pairwise
 from chaos.bounds import Bounds
 from chaos.plan import FAULTS, Kind
 from chaos.timeline import SLOT_S, Happening, Interval, Timeline, clip, common, without
+from lab.hosts.arp_limit import SWITCH_LIMIT
 
 RESOLUTION_S = 2 * SLOT_S
 """An interval begins and ends between two probes."""
@@ -54,13 +55,21 @@ class Violation:
 
 def check(seen: Timeline, bounds: Bounds) -> list[Violation]:
     """Every violation of a round."""
-    found: list[Violation] = []
+    found = list(_exceeds_arp_limit(seen))
     for address in seen.answers:
         found += _two_answer(seen, bounds, address)
         found += _nobody_answers(seen, bounds, address)
         found += _heals(seen, bounds, address)
         found += _unhurt_keeps(seen, bounds, address)
     return sorted(found, key=lambda one: one.began_s)
+
+
+def _exceeds_arp_limit(seen: Timeline) -> Iterator[Violation]:
+    """No host sends so many ARP frames within a second that a switch would shut its port down."""
+    for host, times in seen.arp_frames.items():
+        bursts = zip(times, times[SWITCH_LIMIT:], strict=False)
+        if burst := next(((first, last) for first, last in bursts if last - first < 1), None):
+            yield Violation("arp-limit", f"{SWITCH_LIMIT + 1} frames", (host,), *burst, 1.0)
 
 
 def _sides(seen: Timeline) -> Iterator[tuple[Interval, list[tuple[str, ...]]]]:

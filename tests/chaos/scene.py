@@ -89,6 +89,7 @@ class Scene:
             asked, answers, pauses = world.watch.seen()
             may_preempt = could_preempt or world.may_preempt
             seen = Timeline(began_s, asked[-1], members, asked, answers, pauses, happened, world.best, may_preempt)
+            seen.arp_frames = {host: [*times] for host, times in world.watch.arp_frames.items()}
             violations = tuple(check(seen, bounds))
             errors = (*self._new_errors(), *world.splits())
         if violations or errors:

@@ -39,6 +39,8 @@ class Timeline:
     """The member with the best rank by the configuration at the end, if it may preempt."""
     preempting: bool = False
     """Whether a better member could take the address when the round began."""
+    arp_frames: Mapping[str, Sequence[float]] = field(default_factory=dict)
+    """When each host sent an ARP frame, apart from its answers to the probes."""
     _spans: dict[tuple[str, str], list[Interval]] = field(default_factory=dict, init=False, repr=False)
 
     def spans(self, address: str, host: str) -> list[Interval]:

@@ -40,6 +40,9 @@ class Watch:
         self.answers: dict[str, dict[str, list[float]]] = {
             address: {host.name: [] for host in hosts} for address in addresses
         }
+        self.arp_frames: dict[str, list[float]] = {host.name: [] for host in hosts}
+        """When each host sent an ARP frame that was no answer to these probes."""
+        self._own_mac = bytes.fromhex(port.mac.replace(":", ""))
         self._ears: dict[socket.socket, str] = {}
         self._old: list[socket.socket] = []
         self._changing = threading.Lock()
@@ -91,6 +94,7 @@ class Watch:
         """Begin again: what was seen so far has been evaluated."""
         with self._changing:
             self.probes, self.pauses = [], []
+            self.arp_frames = {host: [] for host in self.arp_frames}
             self.answers = {address: {host: [] for host in hosts} for address, hosts in self.answers.items()}
 
     def _run(self) -> None:
@@ -118,6 +122,8 @@ class Watch:
             while True:
                 frame, said, _, _ = ear.recvmsg(256, 64)
                 at_s = kernel_time_s(said)
+                if frame[12:14] == b"\x08\x06" and frame[:6] != self._own_mac:
+                    self.arp_frames[host].append(at_s)
                 for address, one in self._asked.items():
                     if (claim := one.claim(frame)) and claim[0] == "answer":
                         self.answers[address][host].append(at_s)

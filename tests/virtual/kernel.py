@@ -227,10 +227,11 @@ class Kernel:
         rows += [f"{link.name}\t00004D0A\t00000000\t0001\t0\t0\t0\t00FFFFFF\n" for link in with_subnet]
         return "".join([ROUTE_HEADING, *rows]).encode()
 
-    def ipv6_default_route(self):
-        if not self.ipv6_default_routes:
+    def default_route(self, destination):
+        names = self.default_routes if len(destination) == 4 else self.ipv6_default_routes
+        if not names:
             raise OSError(errno.ENETUNREACH, "no route")
-        device = struct.pack("=I", self.links.named(min(self.ipv6_default_routes)).index)
+        device = struct.pack("=I", self.links.named(min(names)).index)
         return Route(socket.AF_INET6, 0, RTPROT_STATIC, RTN_UNICAST, attribute(RTA_OIF, device))
 
     def destinations_over(self, index, version):

@@ -2,8 +2,10 @@
 
 from bisect import bisect
 
-MOST_ARP_FRAMES = 14
-"""By default, such a switch shuts a port down that sends more than 15 in a second."""
+SWITCH_LIMIT = 15
+"""By default, such a switch shuts a port down that sends more ARP frames in a second."""
+MOST_ARP_FRAMES = SWITCH_LIMIT - 1
+"""What a takeover may send while the clients are idle."""
 
 
 def busiest_second(times):

@@ -1,10 +1,7 @@
 """A pool skips an address that another machine has, and no Service ever shows it."""
 
-from ipaddress import ip_address
-
 import pytest
 
-from carp_operator.api.pool import MAX_USED_ADDRESSES
 from carp_operator.controller.cache import Kind
 from lab.fakes.service_world import ServiceWorld
 
@@ -104,17 +101,14 @@ def test_a_service_waits_for_the_probes_but_not_for_dead_agents(cluster):
     assert ever_shown(cluster, "web") == {FIRST}
 
 
-def test_a_network_that_answers_for_every_address_fills_the_list_only_once(cluster):
-    addresses = [str(ip_address("10.77.1.0") + number) for number in range(MAX_USED_ADDRESSES + 2)]
-    cluster.other_machines |= dict.fromkeys(addresses, NAS)
-    cluster.pool("lan", f"{addresses[0]}-{addresses[-1]}", group={"interface": "eth0"})
-    cluster.rest()
-    listed = [{"address": address, "mac": NAS} for address in addresses[:MAX_USED_ADDRESSES]]
-    cluster.write_status(Kind.POOL, "lan", cluster.objects[Kind.POOL]["lan"]["status"] | {"usedAddresses": listed})
+def test_a_network_that_answers_for_every_address_fills_the_list_only_once(cluster, monkeypatch):
+    monkeypatch.setattr("carp_operator.services.probes.MAX_USED_ADDRESSES", 2)
+    cluster.other_machines |= {f"10.77.0.{number}": NAS for number in range(100, 110)}
+    cluster.pool("lan", "10.77.0.100-109")
     cluster.service("web")
     cluster.rest()
-    assert cluster.said("web")[0] == "AddressInUse"
-    assert skipped(cluster) == listed
+    assert (cluster.addresses("web"), cluster.said("web")[0]) == ([], "AddressInUse")
+    assert len(skipped(cluster)) == 2
 
 
 def test_a_carp_group_names_the_machine_and_is_not_ready(cluster):
