@@ -119,6 +119,17 @@ def test_the_limit_resets_the_rest_and_spares_the_clients_of_the_master(lab, cli
     assert ask(own) == "a"
 
 
+@pytest.mark.acceptance
+def test_a_client_on_the_interim_master_is_reset_while_the_relay_goes_on(lab, clients):
+    a, b = relays.start(lab, addresses=LOCAL, reset_after="6s")
+    with Clients(b.host.namespace) as local:
+        with relays.paused(lab, a, b):
+            relayed = clients.connect(VIP4)
+            silent = local.open(VIP4, ["waits"])
+        wait_outcome(silent, "reset")
+    assert ask(relayed) == "b"
+
+
 @pytest.mark.slow
 def test_a_kernel_without_dup_relays_with_the_target_tee(lab, clients):
     a, b = start_changed(lab, **dict.fromkeys("ab", POOR_KERNEL % ["dup"]))
