@@ -54,6 +54,7 @@ def test_the_connections_to_programs_and_containers_continue_through_two_pauses(
         second = relays.check_pause(lab, clients, a, b)
         assert "".join(map(ask, first)) == "bbBB"
         for connection in first + second:
+            assert ask(connection, b"bye") == ""
             connection.close()
         relays.wait_ended(a, b)
         wait_no_leftovers(b.host)
