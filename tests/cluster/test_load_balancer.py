@@ -5,7 +5,7 @@ import pytest
 from lab.clusters.alarms import no_alarms
 from lab.clusters.real_cluster import RealCluster
 from lab.hosts.namespace import wait_until
-from lab.kube.services import SERVICE, assigned
+from lab.kube.services import POOL, SERVICE, assigned, assignment, carp_pool
 from lab.traffic.prober import Prober
 from lab.traffic.web_server import ask, connect, wait_served, wait_web_servers, web_service
 
@@ -135,3 +135,29 @@ def test_a_hundred_services_come_and_go_beside_one_that_loses_nothing(web: RealC
     assert len(taken | {address}) == 101
     assert all(outage.ended for outage in result.outages)
     goal("outage", result.longest_ms, limit_ms=JITTER_MS)
+
+
+@pytest.mark.acceptance
+def test_a_pool_leaves_an_address_to_the_machine_that_has_it(web: RealCluster) -> None:
+    used, free = "10.77.0.230", "10.77.0.231"
+    own_pool = {"kubecarp.io/pool": "small"}
+    nas = web.lab.host("nas")
+    web.lab.plug_in(nas, web.client.port().segment, "eth0", f"{used}/24")
+    try:
+        web.apply(carp_pool("small", used, autoAssign=False), web_service("any", annotations=own_pool))
+        pool = web.api.wait(POOL, "small", lambda body: body.get("status", {}).get("usedAddresses"), "skips one")
+        assert pool["status"]["usedAddresses"] == [{"address": used, "mac": nas.port().mac}]
+        web.apply(carp_pool("small", used, free, autoAssign=False))
+        assert assigned(web.api, "any") == [free]
+        wait_served(web, free)
+
+        web.apply(web_service("asks", annotations={"kubecarp.io/addresses": used}))
+        waiting = web.api.wait(SERVICE, "asks", assignment, "is told", namespace="default")
+        assert assignment(waiting)["reason"] == "AddressInUse"
+        assert web.holders(used) == []
+        nas.namespace.ip(f"address del {used}/24 dev eth0")
+        assert assigned(web.api, "asks") == [used]
+        wait_served(web, used)
+    finally:
+        nas.namespace.ip("address flush dev eth0")
+        web.api.delete(POOL, "small")
