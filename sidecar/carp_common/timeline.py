@@ -9,9 +9,11 @@ text format names no time zone, so we assume that of this host.
 
 import contextlib
 import math
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from carp_common.log_lines import record_in, source_of
@@ -21,7 +23,9 @@ from carp_common.log_lines import record_in, source_of
 _BEFORE_S = 2.0
 _AFTER_S = 5.0
 _RACE_S = 1.0
-"""A member that steps down this soon after its takeover has lost a race with another backup."""
+"""A member that steps down this soon after its takeover has lost a race with another backup, if
+one took over at about the same time. Otherwise it has bridged a pause of the master.
+"""
 _WITHOUT_ADDRESSES = ("BACKUP", "INIT")
 _TRANSITION_FIELDS = ("from", "to", "reason", "master", "predecessor", "silent_s", "asked_s")
 _EVENTS = frozenset(
@@ -186,9 +190,12 @@ def _last_move(records: Sequence[_Record], *, is_one_log: bool) -> _Record | Non
     """
     next_as_backup: dict[str, _Record] = {}
     outranked_at: dict[str, float] = {}
+    takeovers = list(filter(_is_takeover, records))
     for record in reversed(records):
-        has_lost_race = outranked_at.get(record.member, math.inf) - record.time <= _RACE_S
-        if _is_takeover(record) and not has_lost_race:
+        is_brief = outranked_at.get(record.member, math.inf) - record.time <= _RACE_S
+        if _is_takeover(record) and not (
+            is_brief and (is_one_log or _has_rival(record, takeovers))
+        ):
             step_down = next_as_backup.get(record.member)
             return step_down if step_down and is_one_log else record
         if record.fields.get("to") in _WITHOUT_ADDRESSES:
@@ -196,6 +203,13 @@ def _last_move(records: Sequence[_Record], *, is_one_log: bool) -> _Record | Non
         if record.fields.get("reason") == "better-master":
             outranked_at[record.member] = record.time
     return next((record for record in reversed(records) if _is_step_down(record)), None)
+
+
+def _has_rival(takeover: _Record, takeovers: Sequence[_Record]) -> bool:
+    """Return whether another member took over at about the same time."""
+    first = bisect_left(takeovers, takeover.time - _RACE_S, key=attrgetter("time"))
+    last = bisect_right(takeovers, takeover.time + _RACE_S, key=attrgetter("time"))
+    return any(other.member != takeover.member for other in takeovers[first:last])
 
 
 def _is_step_down(record: _Record) -> bool:

@@ -96,7 +96,7 @@ def test_a_sidecar_that_exits_and_finds_its_ports_taken(pod):
 @pytest.mark.acceptance
 def test_a_host_with_another_key_that_takes_the_address(pod, lab):
     """The sidecar remembers such a host for a minute."""
-    stranger = Sidecar(lab, lab["c"], [group(virtual_mac=False, **STEADY)]).start()
+    stranger = Sidecar(lab, lab["c"], [group(virtual_mac=False, take_used_addresses=True, **STEADY)]).start()
     pod.wait_group(lambda report: report.authentication_failed and report.conflicting_mac, "the host is reported")
     stranger.stop()
     pod.wait_healthy(timeout_s=120)

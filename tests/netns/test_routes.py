@@ -159,7 +159,8 @@ def test_the_routes_stay_when_a_reload_brings_another_address(lab: Lab, virtual_
     for address in ("198.51.100.11", "198.51.100.12"):
         member.configure(groups(address))
         member.request("reload")
-        member.wait_state("MASTER")
+        wait_until(lambda address=address: f"src {address}" in routing(a), 10, "the probes have ended")
+        assert member.group()["transitions"] == 2
         assert source_at(far, a) == address
         assert routing(a).count(f"default via {PROVIDER}") == 1
 

@@ -213,7 +213,7 @@ def stand_ins(clock, dice):
         (macvlan._find, lambda routes, name: routes.links.named(name)),
         (read_sysctl, lambda path: kernel().sysctls.get(path, 0)),
         (destinations_over, lambda index, version: kernel().destinations_over(index, version)),
-        (matching_route, lambda destination: kernel().default_route(destination)),
+        (matching_route, lambda destination, *_: kernel().default_route(destination)),
         (sockets._families, lambda: [4, 6]),
         (fence.Fence, FenceThatCanWait),
         (Tables, Transactions),

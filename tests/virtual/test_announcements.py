@@ -148,3 +148,15 @@ def test_an_unrelated_reply_of_the_master_does_not_delay_the_detection_of_its_de
     world.run(0.01)
     a.cut_power()
     assert world.watch(0.25)[-1] == "b"
+
+
+@MACS
+def test_each_of_four_addresses_is_told_twice_in_the_first_moment_after_a_death(world, mac):
+    a, b = start(world, 2, [group(addresses=addresses(4), mac_address=mac)])
+    began = world.now
+    a.cut_power()
+    world.run(0.5)
+    senders = [
+        frame[31] for at, port, frame in world.lan.frames if at > began and port is b.port() and frame[12:14] == ARP
+    ]
+    assert min(senders.count(100 + number) for number in range(4)) >= 2

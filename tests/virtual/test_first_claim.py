@@ -49,6 +49,7 @@ def test_a_machine_keeps_its_address_until_it_gives_it_up(world, address, mac):
     assert world.until(lambda: holders(world, address)) < 2.5
     world.run(3)
     assert len(world.masters()) == 1
+    assert bool(a.group()["virtual_mac"]) == (mac != "Interface")
     assert not has_fault(a.status())
     assert not has_fault(b.status())
 
@@ -63,6 +64,7 @@ def test_the_setting_takes_the_address_at_once(world):
 
 
 @MACS
+@pytest.mark.parametrize("has_client_list", [True])
 def test_only_the_used_address_of_a_group_is_left_out(world, mac):
     a, b = world.start_group(2, mac_address=mac)
     add_nas(world, SECOND)
@@ -70,7 +72,9 @@ def test_only_the_used_address_of_a_group_is_left_out(world, mac):
         host.reload(group(advskew=host.number, mac_address=mac, addresses=[VIP4, SECOND, THIRD]))
     assert world.watch(3) == ["a"]
     assert [holders(world, one) for one in (VIP4, SECOND, THIRD)] == ["a", "", "a"]
-    assert has_fault(a.status())
+    world.run(25)
+    assert [note.summary for note in notes_of(a.group())] == ["address in use"]
+    assert a.group()["address_conflicts"] == 2
     a.cut_power()
     world.run(0.35)
     assert [holders(world, one) for one in (VIP4, SECOND, THIRD)] == ["b", "", "b"]
@@ -125,6 +129,7 @@ def test_a_new_member_with_another_key_does_not_become_a_second_master(world):
     b.configure(group()).start()
     assert world.watch(5) == ["a"]
     assert notes_of(b.group())[0].summary == "another key"
+    assert "take_used_addresses" not in str(b.group()["warnings"])
 
 
 @pytest.mark.parametrize("event", ["death", "reboot", "another group"])

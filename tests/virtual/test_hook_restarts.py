@@ -56,3 +56,27 @@ def test_a_later_failure_counts_at_once(world, pair):
     hand_over(world, pair, 4, {"a": 4, "b": 4})
     pair[1].service("/check").exit_code = 1
     assert world.watch(2.3)[-1] == "a"
+
+
+def test_a_server_that_died_after_a_hook_is_not_remembered_as_slow(world, pair):
+    a, b = pair
+    assert hand_over(world, pair, 0.01, {"a": 0, "b": math.inf}) == "ba"
+    b.service("/check").exit_code = 0
+    world.run(40)
+    began = world.now
+    hand_over(world, pair, 0.01, {"a": 0, "b": math.inf})
+    assert a.state == "MASTER"
+    assert dict(world.client()._periods(began))["b"] < 2 + 2.1
+
+
+def test_the_hook_of_another_group_hides_no_failure(world):
+    for host, advskews in zip(world.add_hosts(2), [(0, 50), (50, 0)], strict=True):
+        other = group("other", 2, advskew=advskews[1], addresses=["10.77.0.102"], hook=["/hook"])
+        host.configure(group(advskew=advskews[0], health_checks=[CHECK]), other).start()
+    a, b = world.hosts
+    world.run(40)
+    a.service("/hook").takes_s = 20
+    b.request("handover", group="other")
+    world.run(0.5)
+    a.service("/check").exit_code = 1
+    assert world.watch(2.3) == ["a", "b"]

@@ -288,3 +288,10 @@ def test_a_replayed_packet_draws_no_advert_to_its_source(world):
         world.run(0.2)
     assert destinations(a, began).count(bystander.address) == 3, "only the list checks"
     assert a.state == "MASTER"
+
+
+def test_a_mistake_in_the_list_of_a_backup_moves_no_address(world):
+    a, b = world.add_hosts(2)
+    world.start_in_order(a.configure(unicast(a, b.address)), b.configure(unicast(b, a.address)))
+    b.reload(unicast(b, GONE))
+    assert world.watch(20) == ["a"]

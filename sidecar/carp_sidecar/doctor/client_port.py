@@ -33,7 +33,8 @@ def check_client_port(members: Sequence[tuple[str, str]]) -> list[str]:
     note = (
         f"TCP port {_PORT} of {', '.join(unreachable)} cannot be reached. "
         "As a backup, this host would lack the list of clients, and those that only listen "
-        "would not learn of a failover. Allow the port in the firewall."
+        "would not learn of a failover. Allow the port in the firewall. A running sidecar also "
+        "ignores this port in networks in which it has no group."
     )
     return [note]
 

@@ -438,6 +438,7 @@ def without_addresses(
         config,
         addresses=addresses,
         subnets=tuple(subnet for subnet in config.subnets if subnet.ip not in taken),
+        routes=tuple(route for route in config.routes if route.source not in taken),
     )
 
 

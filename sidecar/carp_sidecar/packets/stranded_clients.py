@@ -67,16 +67,17 @@ class StrandedClients:
         start, length = _ADDRESSES_AT.get(version, (0, 0))
         source = packet[start : start + length]
         destination = packet[start + length : start + 2 * length]
-        if destination in self._addresses and _lacks_route(source):
+        if destination in self._addresses and _lacks_route(source, destination):
             self._on_found(version)
 
 
-def _lacks_route(packed: bytes) -> bool:
+def _lacks_route(packed: bytes, virtual_ip: bytes) -> bool:
+    """The source matters, because a hook may move the default route to a table for it."""
     client = ip_address(packed)
     if client.is_unspecified or client.is_link_local:
         return False
     try:
-        matching_route(packed)
+        matching_route(packed, virtual_ip)
     except OSError as error:
         return error.errno == errno.ENETUNREACH
     return False

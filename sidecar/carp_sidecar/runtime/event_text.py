@@ -39,12 +39,14 @@ def describe_reason(reason: str) -> str:
     return _REASONS.get(reason, reason)
 
 
-def describe_used_address(address: str, mac: str) -> str:
+def describe_used_address(address: str, mac: str, *, hears_other_key: bool = False) -> str:
     """Explain why this host does not claim an address."""
+    fault = f"{address} is in use by {mac}, so this host does not take it"
+    if hears_other_key:
+        return f"{fault}; that is probably the host with another key, so give both the same"
     return (
-        f"{address} is in use by {mac}, so this host does not take it; choose a free address, "
-        "remove it from that machine, or set take_used_addresses = true; if that machine should be "
-        "a member, give both the same vhid, key and peers"
+        f"{fault}; if that machine should be a member, give both the same vhid, key and peers; "
+        "otherwise choose a free address, remove it there, or set take_used_addresses = true"
     )
 
 

@@ -55,6 +55,13 @@ def test_a_member_that_loses_a_race_is_not_shown_as_the_new_master() -> None:
     assert failover.master == "b"
 
 
+def test_a_backup_that_bridges_a_short_pause_is_the_last_failover() -> None:
+    back = line(40.9, event="transition", reason="better-master", **{"from": "MASTER", "to": "BACKUP"})
+    failover = last_failover("web", {"a": [takeover(1)], "b": [takeover(40), back]})
+    assert failover
+    assert failover.master == "b"
+
+
 def test_a_master_that_was_quiet_for_long_has_a_column_until_it_is_dead() -> None:
     failover = last_failover("web", {"a": [takeover(1)], "b": [takeover(40, predecessor="10.0.0.1", silent_s=0.2)]})
     assert failover

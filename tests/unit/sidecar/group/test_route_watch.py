@@ -19,7 +19,6 @@ def test_a_route_that_a_hook_has_moved_to_another_interface_is_no_fault_when_it_
     routes = {4: {"eth0"}, 6: {"eth0"}}
     monkeypatch.setattr(route_watch, "default_interfaces", lambda one: set(routes[one]))
     monkeypatch.setattr(route_watch, "has_default_route", lambda one: bool(routes[one]))
-    monkeypatch.setattr(route_watch, "read_sysctl", lambda _: 1)
     monkeypatch.setattr(route_watch, "StrandedClients", lambda *_: None)
     group = SimpleNamespace(
         config=make_config(addresses=(ip_address("192.0.2.10"), ip_address("2001:db8::10"))),
