@@ -160,3 +160,25 @@ def test_each_of_four_addresses_is_told_twice_in_the_first_moment_after_a_death(
         frame[31] for at, port, frame in world.lan.frames if at > began and port is b.port() and frame[12:14] == ARP
     ]
     assert min(senders.count(100 + number) for number in range(4)) >= 2
+
+
+def test_a_gateway_learns_the_virtual_mac_after_a_master_with_that_of_its_interface(world):
+    a, b = start(world, 2, [group(mac_address="Interface")])
+    b.reload(group(mac_address="Virtual", advskew=40))
+    world.run(2)
+    world.client().ignores_announcements = True
+    world.client().ask = lambda: None
+    a.cut_power()
+    assert world.watch(0.35)[-1] == "b"
+
+
+def test_the_repetitions_get_each_address_through_a_switch_that_drops_the_excess(world):
+    a, b = start(world, 2, [group(addresses=addresses(32), mac_address="Interface")])
+    began = world.now
+    a.cut_power()
+    world.run(5)
+    seconds = {}
+    for at, port, frame in world.lan.frames:
+        if at > began and port is b.port() and frame[12:14] == ARP:
+            seconds.setdefault(int(at - began), []).append(frame[31])
+    assert {sender for senders in seconds.values() for sender in senders[:15]} >= set(range(100, 132))
