@@ -97,6 +97,7 @@ def test_a_reload_and_a_burst_of_reports_that_outlast_the_dead_time_move_no_grou
 def test_a_change_reaches_only_the_groups_that_it_concerns(lab, count):
     count("group.runner.GroupRunner.host_changed", "group.runner.GroupRunner.address_removed")
     add_interfaces(lab["a"], "other")
+    lab["a"].namespace.ip("addr add 10.78.0.2/24 dev other")
     member = start_master(
         lab, [*many(5), group(interface="other", addresses=["10.78.0.9"], virtual_mac=False, **STEADY)]
     )

@@ -157,3 +157,25 @@ def test_a_handover_relays_nothing(lab, clients):
     hand_over(a, b)
     wait_outcome(silent, "reset")
     assert "kubecarp-draining" not in ruleset(a.host) + ruleset(b.host)
+
+
+@pytest.mark.acceptance
+def test_a_client_that_only_a_policy_rule_reaches_is_reset_and_does_not_hang(lab):
+    far = add_router(lab, "ab")
+    for number, name in enumerate("ab", 2):
+        lab[name].namespace.ip(
+            "link add management up type veth peer name other",
+            "link set other up",
+            f"address add 10.99.0.{number}/24 dev management",
+            "route replace default via 10.99.0.1",
+            "route add 10.77.0.0/24 dev eth0 table 100",
+            f"route add default via {lab.client.address()} table 100",
+            "rule add from 10.77.0.0/24 lookup 100",
+        )
+    with serve(lab["a"].namespace, "a"), serve(lab["b"].namespace, "b"), Clients(far.namespace) as clients:
+        a, b = relays.start(lab, addresses=LOCAL)
+        with relays.paused(lab, a, b):
+            connection = clients.connect(VIP4)
+            assert ask(connection) == "b"
+        connection.settimeout(15)
+        assert ask(connection) in ("ConnectionResetError", "BrokenPipeError")

@@ -7,6 +7,7 @@ import pytest
 from carp_common.status.notes import has_fault, notes_of
 from lab.hosts.arp_limit import MOST_ARP_FRAMES, busiest_second
 from lab.hosts.sidecar import VIP4, VIP6, group
+from virtual.kernel import Mood
 
 SECOND, THIRD = "10.77.0.101", "10.77.0.102"
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
@@ -223,3 +224,14 @@ def test_the_first_start_stays_within_the_arp_limit(world, mac, groups, each):
     for host in world.hosts:
         sent = [at for at, port, frame in world.lan.frames if port is host.port() and frame[12:14] == b"\x08\x06"]
         assert busiest_second(sent) <= MOST_ARP_FRAMES
+
+
+@MACS
+def test_a_new_member_asks_for_its_master_as_soon_as_it_has_started(world, mac):
+    world.start_group(1, mac_address=mac, advertisement_interval="10s")
+    (b,) = world.add_hosts(1)
+    b.kernel.mood = Mood.SLOW  # The device is ready only after the master has answered the probe.
+    b.configure(group(mac_address=mac, advertisement_interval="10s")).start()
+    world.until(lambda: b.daemon.group_names() and b.state == "BACKUP")
+    world.run(0.005)
+    assert not b.group()["demotion"]["excluded"]

@@ -200,11 +200,12 @@ def _note_rule(rules: _Rules, kind: int, table: nft.Table, rule: bytes) -> None:
     if table.family not in _FAMILIES or table.name.startswith(OUR_PREFIX):
         return
     handle = dict(attributes(rule))[nft.RULE_HANDLE]
+    references = _References(tuple(_comparisons(rule)), _strict_versions(rule, table.family))
     if kind == nft.NEWRULE:
-        references = _References(tuple(_comparisons(rule)), _strict_versions(rule, table.family))
         rules.setdefault(table, {})[handle] = references
-    else:
-        rules.get(table, {}).pop(handle, None)
+    elif rules.get(table, {}).get(handle) == references:
+        # A rule that replaces another has its handle, and may be reported before that one's end.
+        del rules[table][handle]
 
 
 def _strict_versions(rule: bytes, family: int) -> tuple[int, ...]:

@@ -23,7 +23,7 @@ class Draining:
         self, tables: Mapping[int, nft.Table], record: Callable[[tuple[bytes, ...]], None]
     ) -> None:
         self.kernel = DrainKernel(tables, record)
-        self._shared = Shared(self.kernel, Census(), Prober(tables))
+        self._shared = Shared(self.kernel, Census(), Prober(tables), set())
 
     def drainer(self, member: Member, upstream: Upstream, wake: Wake) -> Drainer:
         """Return the object that manages the connection draining of one group.

@@ -100,7 +100,7 @@ async def draining_members(count=2, config=DRAINING):
         member.role = member.role._replace(own_addresses=own)
         member.kernel = Kernel(member, network)
         member.group.configure(config)
-        member.group.enable_draining(partial(GroupDrainer, shared=Shared(*[member.kernel] * 3)))
+        member.group.enable_draining(partial(GroupDrainer, shared=Shared(*[member.kernel] * 3, set())))
         member.living = {V4, V6, POD}
     network[0].kernel.translated = {POD}
     return network
