@@ -80,3 +80,18 @@ def test_the_hook_of_another_group_hides_no_failure(world):
     world.run(0.5)
     a.service("/check").exit_code = 1
     assert world.watch(2.3) == ["a", "b"]
+
+
+def test_a_group_that_checks_the_same_server_stays_too(world):
+    for host, advskews in zip(world.add_hosts(2), [(0, 50), (50, 0)], strict=True):
+        fields = {"hook": ["/hook"], "health_checks": [CHECK]}
+        other = group("other", 2, advskew=advskews[1], addresses=["10.77.0.102"], **fields)
+        host.configure(group(advskew=advskews[0], **fields), other).start()
+    a, b = world.hosts
+    world.run(40)
+    a.service("/hook").takes_s = 3
+    b.request("handover", group="other")
+    a.service("/check").exit_code = 1
+    assert world.watch(3) == ["a"]
+    a.service("/check").exit_code = 0
+    assert world.watch(5) == ["a"]

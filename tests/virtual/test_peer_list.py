@@ -293,5 +293,15 @@ def test_a_replayed_packet_draws_no_advert_to_its_source(world):
 def test_a_mistake_in_the_list_of_a_backup_moves_no_address(world):
     a, b = world.add_hosts(2)
     world.start_in_order(a.configure(unicast(a, b.address)), b.configure(unicast(b, a.address)))
+    world.run(15)
     b.reload(unicast(b, GONE))
     assert world.watch(20) == ["a"]
+
+
+def test_an_unlisted_host_that_preempts_at_its_start_gives_the_address_back(world):
+    a, b, c = world.add_hosts(3)
+    fields = {"preemption": {"enabled": True}}
+    world.start_in_order(a.configure(unicast(a, b.address, **fields)), b.configure(unicast(b, a.address, **fields)))
+    c.configure(unicast(c, a.address, b.address, **fields) | {"advskew": 0}).start()
+    world.run(20)
+    assert world.masters() == "a"

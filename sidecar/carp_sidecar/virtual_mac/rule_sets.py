@@ -163,13 +163,18 @@ class Nftables:
     def follow(self, datagrams: Iterable[bytes]) -> None:
         """Update ``rule_sets`` from the kernel's notifications."""
         tables = set()
+        is_replaced = False
         for datagram in datagrams:
             for kind, table, body in decode.notifications(datagram):
                 if kind in (nft.NEWRULE, nft.DELRULE) and _may_matter(body):
+                    handle = dict(attributes(body))[nft.RULE_HANDLE]
+                    is_replaced |= kind == nft.NEWRULE and handle in self._rules.get(table, ())
                     _note_rule(self._rules, kind, table, body)
                 if table in self._rules:
                     tables.add(table)
-        if tables:
+        if is_replaced:  # The end of the former rule, with the same handle, is reported later.
+            self.read()
+        elif tables:
             with contextlib.closing(Netfilter()) as kernel:
                 self._summarize(kernel, tables)
 
@@ -200,12 +205,11 @@ def _note_rule(rules: _Rules, kind: int, table: nft.Table, rule: bytes) -> None:
     if table.family not in _FAMILIES or table.name.startswith(OUR_PREFIX):
         return
     handle = dict(attributes(rule))[nft.RULE_HANDLE]
-    references = _References(tuple(_comparisons(rule)), _strict_versions(rule, table.family))
     if kind == nft.NEWRULE:
+        references = _References(tuple(_comparisons(rule)), _strict_versions(rule, table.family))
         rules.setdefault(table, {})[handle] = references
-    elif rules.get(table, {}).get(handle) == references:
-        # A rule that replaces another has its handle, and may be reported before that one's end.
-        del rules[table][handle]
+    else:
+        rules.get(table, {}).pop(handle, None)
 
 
 def _strict_versions(rule: bytes, family: int) -> tuple[int, ...]:
