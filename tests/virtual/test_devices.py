@@ -164,9 +164,11 @@ def test_a_device_that_no_group_adopts_is_set_down_after_two_seconds(world):
     assert world.until(lambda: not device(a).up) == pytest.approx(2, abs=0.1)
 
 
-@pytest.mark.parametrize("has_calico, first", [(True, "10.77.0.1"), (False, VIP4)])
-def test_beside_calico_the_address_of_the_node_stays_the_first_of_its_nic(world, has_calico, first):
-    (a,) = world.start_group(1, mac_address="Interface")
+@pytest.mark.parametrize(
+    "has_calico, hook, first", [(False, [], "10.77.0.1"), (True, ["/hook"], "10.77.0.1"), (False, ["/hook"], VIP4)]
+)
+def test_the_address_of_the_node_stays_the_first_of_its_nic_unless_a_hook_may_need_ours(world, has_calico, hook, first):
+    (a,) = world.start_group(1, mac_address="Interface", hook=hook)
     a.daemon._store.state.calico = has_calico
     a.kernel.remove_address(a.address)
     a.kernel.add_address("eth0", f"{a.address}/24")
