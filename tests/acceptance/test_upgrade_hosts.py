@@ -260,7 +260,7 @@ def test_the_leftovers_of_a_killed_master_are_adopted_and_finally_removed(lab, r
     assert kernel() != untouched
     wait_settled([member.run(TODAY)])
     assert (member.facts(), member.group()["master"]["id"]) == (before, identity)
-    assert "table arp" not in kernel()
+    assert (kernel().count("table arp"), kernel().count("table netdev")) == (1, 0), "only today's fence is left"
     lab.client.namespace.run("ping", "-c1", "-w10", VIP4)
     assert member.stop() == 0
     assert kernel() == untouched
