@@ -279,7 +279,7 @@ def ready_condition(inputs: StatusInput) -> Condition:
             f"{master} is the master, but its kernel does not hold {', '.join(missing)}; look at "
             "the log of its sidecar",
         )
-    # The address of a generated group has no clients yet, and its Service is told.
+    # The address of a generated group has no clients yet, and its Service gets the message.
     for address, mac in inputs.reports[master].unclaimed.items():
         if mac and not inputs.group.made:
             message = describe_used_address(inputs.group, address, mac)

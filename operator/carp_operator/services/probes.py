@@ -33,7 +33,7 @@ class ProbeResults:
     """The addresses that another machine has, each with its MAC."""
 
     def problems(self) -> dict[Address, AddressProblem]:
-        """Return what to tell the Service of each used address."""
+        """Return the message for the Service of each used address."""
         return {
             address: AddressProblem(
                 ServiceReason.ADDRESS_IN_USE,

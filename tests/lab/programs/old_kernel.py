@@ -113,7 +113,7 @@ def saved_rule_sets():
 
 
 def notifications():
-    """The sidecar tells its own transactions from those of others, and follows single rules."""
+    """The sidecar distinguishes its own transactions from those of others, and follows single rules."""
     with Lab.simple(2) as lab:
         a, _ = start_cluster(lab, mac_address="Auto", **CALM)
         a.wait_for(lambda one: one["virtual_mac"] and one["fence"]["active"] == "Nftables", "is ready", WAIT_S)
