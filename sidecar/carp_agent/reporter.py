@@ -27,8 +27,9 @@ from carp_agent.pacing import Pacer, round_of_turns_s
 from carp_agent.report import StatusInput, build_untrusted, reported_faults, unreadable_status
 from carp_agent.rollout import RetryTimer, Rollout
 from carp_agent.view_file import ViewStatus
+from carp_common.logged_warnings import WarningStatus
 from carp_common.status.detour import DetourFields
-from carp_common.status.sidecar import ConfigStatus, SidecarStatus, WarningStatus
+from carp_common.status.sidecar import ConfigStatus, SidecarStatus
 
 _RETRY_S = (0.2, 30.0)
 """The first and the longest backoff after a failed write."""

@@ -406,3 +406,14 @@ def _skip_reason(port: Port, *, lacks_zone: bool) -> SkipReason | None:
     if lacks_zone:
         return SkipReason.UNKNOWN_ZONE
     return None
+
+
+def network_problem_untrusted(node: Any) -> str:
+    """Return a message if a Node's conditions say that its pod network is not ready, or else ""."""
+    for condition in node.get("status", {}).get("conditions") or ():
+        state = condition.get("type"), condition.get("status")
+        if state == ("NetworkUnavailable", "True"):
+            return "the Node has the condition NetworkUnavailable"
+        if state == ("Ready", "False") and "NetworkReady=false" in condition.get("message", ""):
+            return "the kubelet reports that the pod network is not ready"
+    return ""

@@ -10,9 +10,8 @@ program ends.
 
 import logging
 import re
-from typing import Any
+from typing import Any, TypedDict
 
-from carp_common.status.sidecar import WarningStatus
 from carp_common.times import write_time
 
 _MAX_WARNINGS = 8
@@ -23,6 +22,16 @@ Each change of the status costs a request to the API server.
 """
 _DETAILS = ("reason", "source")
 _NUMBERS = re.compile(r"\d+")
+
+
+class WarningStatus(TypedDict):
+    """A warning from the log, as the status of a program shows it."""
+
+    message: str
+    time: str
+    group: str
+    lasting: bool
+    condition: str
 
 
 class LoggedWarnings(logging.Handler):

@@ -19,7 +19,7 @@ A needless move of the addresses resets clients, so three rules limit what a fau
 from collections.abc import Callable, Container
 from dataclasses import dataclass, replace
 from enum import Enum, auto
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks.backends import Backend
@@ -173,17 +173,6 @@ def _route_sample(pods: frozenset[Backend], facts: Facts) -> list[Backend]:
     # members. So the sample then includes a local pod: if we reach that, no member would serve
     # better.
     return remote[:_SAMPLED_HOSTS] if len(remote) > 1 else list(by_host.values())
-
-
-def network_problem_untrusted(node: Any) -> str:
-    """Return a message if a Node's conditions say that its pod network is not ready, or else ""."""
-    for condition in node.get("status", {}).get("conditions") or ():
-        state = condition.get("type"), condition.get("status")
-        if state == ("NetworkUnavailable", "True"):
-            return "the Node has the condition NetworkUnavailable"
-        if state == ("Ready", "False") and "NetworkReady=false" in condition.get("message", ""):
-            return "the kubelet reports that the pod network is not ready"
-    return ""
 
 
 def with_demotions(node: CarpNode, faulty: Container[str]) -> CarpNode:
