@@ -14,8 +14,7 @@ from carp_common.status.fields import (
     Text,
     Time,
 )
-
-from .reasons import ConditionType, PoolReason, Reason
+from carp_operator.api.reasons import ConditionType, PoolReason, Reason
 
 _MAX_MESSAGE_BYTES = 1024
 """The limit for a condition's message. Messages are also used in Events, and events.k8s.io/v1

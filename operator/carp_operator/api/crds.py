@@ -5,9 +5,9 @@ The files are generated, so that the code, the chart and the documentation alway
 
 import yaml
 
-from .group_schema import group_crd
-from .node_schema import node_crd
-from .pool_schema import pool_crd
+from carp_operator.api.group_schema import group_crd
+from carp_operator.api.node_schema import node_crd
+from carp_operator.api.pool_schema import pool_crd
 
 CRDS = (group_crd(), node_crd(), pool_crd())
 

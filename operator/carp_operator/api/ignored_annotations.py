@@ -7,7 +7,7 @@ says so.
 from collections.abc import Mapping
 from typing import Any
 
-from .names import EGRESS_ANNOTATION, EGRESS_DESTINATIONS_ANNOTATION
+from carp_operator.api.names import EGRESS_ANNOTATION, EGRESS_DESTINATIONS_ANNOTATION
 
 _SOURCE_RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
 _REMOVE = "remove the annotation"

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from .names import MARK_LABEL
+from carp_operator.api.names import MARK_LABEL
 
 MARK_REASON = "HostSilent"
 """The reason in the Ready condition of a marked pod. The chart's admission policy allows no

@@ -17,13 +17,12 @@ from carp_common.status.fields import (
     Text,
 )
 from carp_common.status.reader import Reader
+from carp_operator.api.conditions import CONDITION_LIST
+from carp_operator.api.errors import BadObject
+from carp_operator.api.group import read_addresses
+from carp_operator.api.names import SPREAD_ON, SPREAD_TCP
+from carp_operator.api.selector import Selector
 from carp_protocol.settings.routes import parse_reply_route, parse_subnet
-
-from .conditions import CONDITION_LIST
-from .errors import BadObject
-from .group import read_addresses
-from .names import SPREAD_ON, SPREAD_TCP
-from .selector import Selector
 
 MAX_USED_ADDRESSES = 256
 

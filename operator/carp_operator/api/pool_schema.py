@@ -1,9 +1,9 @@
 """The CustomResourceDefinition of CarpPool. Users read its descriptions in ``kubectl explain``."""
 
-from .group_schema import FENCE_RULE, GROUP_FIELDS
-from .names import SPREAD_VALUES
-from .pool import POOL_STATUS
-from .schema import (
+from carp_operator.api.group_schema import FENCE_RULE, GROUP_FIELDS
+from carp_operator.api.names import SPREAD_VALUES
+from carp_operator.api.pool import POOL_STATUS
+from carp_operator.api.schema import (
     LABEL_SELECTOR,
     Schema,
     boolean,

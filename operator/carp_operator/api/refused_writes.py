@@ -10,7 +10,7 @@ from enum import StrEnum
 from itertools import chain, groupby, islice, zip_longest
 from typing import NamedTuple
 
-from .conditions import storable_text
+from carp_operator.api.conditions import storable_text
 
 LISTED_WRITES = 10
 """How many rejected writes the Lease lists.

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Self
 
-from .errors import BadObject
+from carp_operator.api.errors import BadObject
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,12 +9,10 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
 from carp_common.egress import GRANT_CONDITION, Grant
-from carp_protocol.settings.ports import DEFAULT_NODE_PORTS
-
-from .errors import BadObject
-from .group import read_addresses
-from .ignored_annotations import ignored_annotations
-from .names import (
+from carp_operator.api.errors import BadObject
+from carp_operator.api.group import read_addresses
+from carp_operator.api.ignored_annotations import ignored_annotations
+from carp_operator.api.names import (
     ADDRESSES_ANNOTATION,
     ASSIGNED_CONDITION,
     EGRESS_ANNOTATION,
@@ -27,7 +25,8 @@ from .names import (
     SPREAD_ANNOTATION,
     SPREAD_CONDITION,
 )
-from .reasons import ServiceReason
+from carp_operator.api.reasons import ServiceReason
+from carp_protocol.settings.ports import DEFAULT_NODE_PORTS
 
 _VERSIONS = {"IPv4": 4, "IPv6": 6}
 _ADDRESS_ANNOTATIONS = (

@@ -12,9 +12,8 @@ from typing import NoReturn
 import click
 
 from carp_operator.api.errors import OperatorError
-
-from .access.cluster import Cluster
-from .access.session import Session
+from carp_operator.cli.access.cluster import Cluster
+from carp_operator.cli.access.session import Session
 
 _TIMEOUT_S = 2.0
 """The timeout for fetching the names. A user who has pressed TAB will not wait longer."""

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 import click
 from click.shell_completion import CompletionItem, ShellComplete, get_completion_class
 
-from .access.session import DONE
+from carp_operator.cli.access.session import DONE
 
 COMPLETE_VARIABLE = "_KUBECTL_CARP_COMPLETE"
 COMPLETE_COMMAND = "__complete"

@@ -14,10 +14,9 @@ import click
 from carp_common.output import escape_unencodable, printable
 from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
-
-from .access.session import FAILED, Session, cluster_options, plain_flags
-from .completion import COMPLETE_COMMAND, COMPLETE_VARIABLE, complete
-from .suggestions import with_options
+from carp_operator.cli.access.session import FAILED, Session, cluster_options, plain_flags
+from carp_operator.cli.completion import COMPLETE_COMMAND, COMPLETE_VARIABLE, complete
+from carp_operator.cli.suggestions import with_options
 
 PROGRAM = "kubectl carp"
 # A shell reports a signal as 128 plus its number.

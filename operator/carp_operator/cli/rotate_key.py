@@ -12,15 +12,14 @@ import click
 
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import ROTATE_KEY_ANNOTATION
-
-from .access.cluster import Cluster
-from .access.session import DONE, Session, cluster_options, wait_options
-from .access.waiting import Deadline
-from .arguments import complete_groups
-from .lookup import GROUP_HELP, look_up_group
-from .model.rotation_progress import Phase, Rotation, read_rotation
-from .terminal import Screen
-from .text import count, listed
+from carp_operator.cli.access.cluster import Cluster
+from carp_operator.cli.access.session import DONE, Session, cluster_options, wait_options
+from carp_operator.cli.access.waiting import Deadline
+from carp_operator.cli.arguments import complete_groups
+from carp_operator.cli.lookup import GROUP_HELP, look_up_group
+from carp_operator.cli.model.rotation_progress import Phase, Rotation, read_rotation
+from carp_operator.cli.terminal import Screen
+from carp_operator.cli.text import count, listed
 
 _TIMEOUT_S = 60
 """The default timeout. Each of the three steps waits for a report from every member."""

@@ -3,8 +3,7 @@
 import click
 
 from carp_operator import __version__
-
-from .access.session import DONE
+from carp_operator.cli.access.session import DONE
 
 _HELP = """Prints the version of this plugin. `kubectl carp status` shows the version that runs in
 the cluster.

@@ -15,9 +15,8 @@ from typing import Any
 import kopf
 
 from carp_operator.api.names import GROUP, VERSION
+from carp_operator.controller.cache import Kind
 from carp_operator.kube.api import PAGE_SIZE
-
-from .cache import Kind
 
 # One run of kopf watches either one namespace or all of them, so each scope has a registry.
 GROUPS = kopf.OperatorRegistry()

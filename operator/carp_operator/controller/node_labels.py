@@ -13,14 +13,13 @@ import time
 from carp_common.backoff import Backoff
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget, Written
+from carp_operator.controller.cache import Cache, Kind
 from carp_operator.groups.events import Event
 from carp_operator.groups.node_labels import label_changes
 from carp_operator.groups.undone_writes import UndoneWrites, undone_note
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.bodies import event_body
-
-from .cache import Cache, Kind
 
 _PAUSE_S = 0.5
 """The pause between two rounds of writes.

@@ -36,6 +36,8 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import NO_KEYS
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget, Written
+from carp_operator.controller.cache import Cache, Kind
+from carp_operator.controller.refusals import Refusals, refusal_events
 from carp_operator.groups.events import Event
 from carp_operator.groups.keys import keys_for
 from carp_operator.groups.planner import CarpNodeWrite, Plan, Planner
@@ -58,9 +60,6 @@ from carp_operator.kube.sealing import seal
 from carp_operator.metrics import Metrics
 from carp_operator.services.backoff import StatusWrite
 from carp_operator.services.planner import GroupWrite, ServicePlan, ServicePlanner
-
-from .cache import Cache, Kind
-from .refusals import Refusals, refusal_events
 
 _PARALLEL_WRITES = 4
 """The number of requests that run at the same time.

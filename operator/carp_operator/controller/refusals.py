@@ -15,11 +15,10 @@ from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
 from carp_operator.api.service import Service
+from carp_operator.controller.cache import Cache
 from carp_operator.groups.events import Event
 from carp_operator.groups.world import World
 from carp_operator.kube.api import ApiError
-
-from .cache import Cache
 
 _PLANNED_FOR_SERVICES = (Written.GROUP, Written.SERVICE_STATUS, Written.POOL_STATUS)
 _SERVER_ERROR = 500

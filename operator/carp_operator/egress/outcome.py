@@ -8,10 +8,9 @@ from carp_common.status.detour_report import DetourReport
 from carp_common.status.egress_report import EgressReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import ASSIGNED_CONDITION
+from carp_operator.egress.blocks import LAYOUT
 from carp_operator.groups.doubts import doubt_about, unheard_members
 from carp_operator.groups.world import World
-
-from .blocks import LAYOUT
 
 _URGENCY = {reason.value: rank for rank, reason in enumerate(EgressReason)}
 _NO_DETOUR = DetourReport()

@@ -11,8 +11,7 @@ from carp_operator.api.names import (
     EGRESS_DESTINATIONS_ANNOTATION,
 )
 from carp_operator.api.service import Service
-
-from .outcome import Outcome
+from carp_operator.egress.outcome import Outcome
 
 _MAX_DESTINATIONS = 64
 

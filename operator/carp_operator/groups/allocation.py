@@ -15,8 +15,7 @@ from dataclasses import dataclass, field
 
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.reasons import Reason
-
-from .world import Refusal, World
+from carp_operator.groups.world import Refusal, World
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,9 +9,8 @@ from typing import NamedTuple
 
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import EventReason
-
-from .doubts import Effect, find_doubts, with_effect
-from .events import Event
+from carp_operator.groups.doubts import Effect, find_doubts, with_effect
+from carp_operator.groups.events import Event
 
 
 class Avoidance(NamedTuple):

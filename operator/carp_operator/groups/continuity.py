@@ -17,14 +17,13 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.group_status import FALLBACK_TIER
 from carp_operator.api.node import Interface
 from carp_operator.api.reasons import Reason
+from carp_operator.groups.doubts import Effect, find_doubts, with_effect
+from carp_operator.groups.entries import demotion_of
+from carp_operator.groups.membership import Membership
+from carp_operator.groups.networks import find_interface, networks_of, placement_of_entry
+from carp_operator.groups.ranks import MAX_MEMBERS, RankBalancer, shuffled
+from carp_operator.groups.world import Refusal, World
 from carp_protocol.settings.config import PeerMode
-
-from .doubts import Effect, find_doubts, with_effect
-from .entries import demotion_of
-from .membership import Membership
-from .networks import find_interface, networks_of, placement_of_entry
-from .ranks import MAX_MEMBERS, RankBalancer, shuffled
-from .world import Refusal, World
 
 _SERVICE_GROUP_MEMBERS = 8
 """The number of healthy members of a group that Services share.

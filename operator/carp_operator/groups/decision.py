@@ -11,10 +11,8 @@ from dataclasses import dataclass, field, replace
 from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.reasons import Reason
-from carp_protocol.settings.config import Mode
-
-from .continuity import choose_members, substitute_members
-from .entries import (
+from carp_operator.groups.continuity import choose_members, substitute_members
+from carp_operator.groups.entries import (
     demotion_of,
     entries_for,
     has_valid_version,
@@ -23,13 +21,14 @@ from .entries import (
     with_members,
     with_rank,
 )
-from .keys import next_ring, source_key
-from .membership import Membership
-from .networks import find_interface, placement_of_entry
-from .preference import order_by_tier, tiers_of
-from .ranks import RankBalancer, rank_members
-from .waiting import with_waiting
-from .world import KeyRing, Member, Refusal, World
+from carp_operator.groups.keys import next_ring, source_key
+from carp_operator.groups.membership import Membership
+from carp_operator.groups.networks import find_interface, placement_of_entry
+from carp_operator.groups.preference import order_by_tier, tiers_of
+from carp_operator.groups.ranks import RankBalancer, rank_members
+from carp_operator.groups.waiting import with_waiting
+from carp_operator.groups.world import KeyRing, Member, Refusal, World
+from carp_protocol.settings.config import Mode
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,14 +9,14 @@ from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from .avoided_hosts import Avoidance
-from .decision import Decision
-from .masters import MasterClaims
-from .member_status import WarningKey
-from .ranks import RankBalancer
-from .restarts import Restarts
-from .silent_agents import SilentAgents
-from .unserved import OutageDebouncer
+from carp_operator.groups.avoided_hosts import Avoidance
+from carp_operator.groups.decision import Decision
+from carp_operator.groups.masters import MasterClaims
+from carp_operator.groups.member_status import WarningKey
+from carp_operator.groups.ranks import RankBalancer
+from carp_operator.groups.restarts import Restarts
+from carp_operator.groups.silent_agents import SilentAgents
+from carp_operator.groups.unserved import OutageDebouncer
 
 
 @dataclass(slots=True)

@@ -20,12 +20,11 @@ from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import key_ring_name
 from carp_operator.api.reasons import Reason
+from carp_operator.groups.world import KeyRing, Refusal, World, key_number
 from carp_protocol.packets.auth import PASSWORD_LENGTH
 from carp_protocol.settings.config import Mode
 from carp_protocol.settings.reader import read_key
 from carp_protocol.settings.user_text import secret_bytes
-
-from .world import KeyRing, Refusal, World, key_number
 
 _FIELDS = {Mode.STRICT: ("key",), Mode.COMPATIBLE: ("password", "key")}
 KEY_FIELDS = frozenset({"key", "password"})

@@ -14,9 +14,13 @@ from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Interface, Node
 from carp_operator.api.reasons import Reason
-
-from .networks import find_interface, placement_of, placement_of_entry, why_node_address_is_needed
-from .world import Refusal, World
+from carp_operator.groups.networks import (
+    find_interface,
+    placement_of,
+    placement_of_entry,
+    why_node_address_is_needed,
+)
+from carp_operator.groups.world import Refusal, World
 
 _MAX_NAMED_SUBNETS = 4
 # Each of these reasons completes a message such as "3 nodes not selected by nodeSelector".

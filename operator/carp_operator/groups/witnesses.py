@@ -17,9 +17,8 @@ operator does not write it, is just one more witness.
 from collections.abc import Collection, Container
 
 from carp_common.large_clusters import SMALL_CLUSTER_NODES
-
-from .ranks import shuffled
-from .world import World
+from carp_operator.groups.ranks import shuffled
+from carp_operator.groups.world import World
 
 WITNESSES = 3
 """How many members of a large group report from which master they receive adverts.

@@ -15,9 +15,8 @@ from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import Reason
 from carp_operator.api.refused_writes import WriteTarget
 from carp_operator.api.service import Service
-
-from .node_ports import NodePortUsage
-from .stored import AlteredWrite
+from carp_operator.groups.node_ports import NodePortUsage
+from carp_operator.groups.stored import AlteredWrite
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,9 +32,8 @@ import kubernetes
 from carp_common.json_types import Json
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import FIELD_MANAGER
+from carp_operator.kube.kubeconfig import load_kubeconfig
 from carp_protocol.errors import ConfigError
-
-from .kubeconfig import load_kubeconfig
 
 _TIMEOUT_S = (5.0, 30.0)
 """The connect timeout and the read timeout of an ordinary request."""

@@ -13,8 +13,7 @@ from functools import partial
 from typing import TypeVar
 
 from carp_common.json_types import Json
-
-from .api import PAGE_SIZE, Api, ApiError
+from carp_operator.kube.api import PAGE_SIZE, Api, ApiError
 
 _DEADLINE_S = 10.0
 _THREADS = 32

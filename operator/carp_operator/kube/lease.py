@@ -19,9 +19,8 @@ from carp_common.json_types import Json
 from carp_common.times import write_time
 from carp_operator.api.names import LEASE_NAME, MARKS_PODS_ANNOTATION, REFUSED_WRITES_ANNOTATION
 from carp_operator.api.refused_writes import WriteTarget, write_annotation
-
-from . import paths
-from .api import Api, ApiError
+from carp_operator.kube import paths
+from carp_operator.kube.api import Api, ApiError
 
 DURATION_S = 15
 """How long the other replicas wait after a leader has vanished without releasing the Lease."""

@@ -11,8 +11,7 @@ from kubernetes.dynamic.exceptions import DynamicApiError
 from urllib3.connection import HTTPConnection
 
 from carp_common.json_types import Json
-
-from .api import Api, ApiError, status_error_untrusted
+from carp_operator.kube.api import Api, ApiError, status_error_untrusted
 
 _LOGIN_TIMEOUT_S = 300.0
 """The timeout of the first request, while the user may have to log in with a browser."""

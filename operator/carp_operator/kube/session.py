@@ -19,9 +19,8 @@ from aiohttp import (
 from yarl import URL
 
 from carp_common.json_types import Json
-
-from .api import Api, make_tls_context
-from .racing_connector import RacingConnector
+from carp_operator.kube.api import Api, make_tls_context
+from carp_operator.kube.racing_connector import RacingConnector
 
 
 def open_session(

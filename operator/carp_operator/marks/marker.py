@@ -34,10 +34,9 @@ from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.async_api import AsyncApi, open_async_api
 from carp_operator.kube.bodies import event_body
 from carp_operator.marks.pods import choose_pods, marks_refused_event, pods_marked_event
+from carp_operator.marks.quorum import QuorumWatch
 from carp_operator.marks.silent_hosts import MarkDecision, SilenceTracker
 from carp_operator.metrics import Metrics
-
-from .quorum import QuorumWatch
 
 _PARALLEL_WRITES = 16
 """The number of pods that are marked at the same time.

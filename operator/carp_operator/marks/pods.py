@@ -7,8 +7,7 @@ from carp_operator.api.pod import Endpoint, Pod, ServicePort
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import refusal_message
 from carp_operator.groups.events import Event
-
-from .silent_hosts import MarkDecision
+from carp_operator.marks.silent_hosts import MarkDecision
 
 
 class PodSelection(NamedTuple):

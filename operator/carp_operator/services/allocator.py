@@ -12,10 +12,14 @@ from carp_operator.api.group import format_time, read_addresses
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
-
-from .pools import Address, Pools
-from .requests import AddressProblem, reassign_hint
-from .sharing import common_port, may_stay_together, why_not_allowed, why_not_shared
+from carp_operator.services.pools import Address, Pools
+from carp_operator.services.requests import AddressProblem, reassign_hint
+from carp_operator.services.sharing import (
+    common_port,
+    may_stay_together,
+    why_not_allowed,
+    why_not_shared,
+)
 
 
 class Basis(Enum):

@@ -17,11 +17,10 @@ from carp_operator.api.reasons import EventReason
 from carp_operator.egress.planner import EgressWrite
 from carp_operator.groups.events import Event
 from carp_operator.groups.undone_writes import UndoneWrites, undone_note
-
-from .events import service_event
-from .spread_conditions import SpreadWrite
-from .statuses import ServiceWrite
-from .unserved_conditions import UnservedWrite
+from carp_operator.services.events import service_event
+from carp_operator.services.spread_conditions import SpreadWrite
+from carp_operator.services.statuses import ServiceWrite
+from carp_operator.services.unserved_conditions import UnservedWrite
 
 StatusWrite = ServiceWrite | SpreadWrite | UnservedWrite | EgressWrite
 _W = TypeVar("_W", bound=StatusWrite)

@@ -14,8 +14,7 @@ from collections.abc import Iterable
 from carp_operator.api.control_plane import ControlPlane
 from carp_operator.api.group import read_addresses
 from carp_operator.api.service import Service
-
-from .pools import Address
+from carp_operator.services.pools import Address
 
 _KUBERNETES = "default/kubernetes"
 

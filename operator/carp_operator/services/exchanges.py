@@ -9,8 +9,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 
 from carp_operator.api.service import Service
-
-from .sharing import why_not_allowed
+from carp_operator.services.sharing import why_not_allowed
 
 Address = IPv4Address | IPv6Address
 

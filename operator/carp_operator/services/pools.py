@@ -5,8 +5,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, summarize_address_range
 
 from carp_operator.api.pool import AddressRange, CarpPool
-
-from .records import AddressRecords
+from carp_operator.services.records import AddressRecords
 
 Address = IPv4Address | IPv6Address
 

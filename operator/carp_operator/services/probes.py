@@ -15,9 +15,8 @@ from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.pool import MAX_USED_ADDRESSES, CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.groups.world import World
-
-from .pools import Address
-from .requests import AddressProblem
+from carp_operator.services.pools import Address
+from carp_operator.services.requests import AddressProblem
 
 _RESULT_TIMEOUT_S = 5.0
 """How long a Service waits for the result. The probes take 0.3 s, but the agents may be down."""

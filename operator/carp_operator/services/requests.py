@@ -5,8 +5,7 @@ from ipaddress import ip_address
 
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import OUR_ANNOTATIONS, Service
-
-from .pools import Address
+from carp_operator.services.pools import Address
 
 
 @dataclass(frozen=True, slots=True)

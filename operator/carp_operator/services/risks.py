@@ -10,8 +10,7 @@ from carp_operator.api.service import Service
 from carp_operator.groups.doubts import Effect, unaffected_nodes, unheard_members
 from carp_operator.groups.node_warnings import warnings_of
 from carp_operator.groups.world import World
-
-from .pools import Address
+from carp_operator.services.pools import Address
 
 _DEBOUNCE_S = 30.0
 """How long a warning has to last. The restart of a node's pod can cause one for some seconds."""

@@ -12,10 +12,9 @@ from carp_operator.api.group import format_time
 from carp_operator.api.pool import AddressRange, CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
-
-from .allocator import AddressAllocator
-from .pools import Address, address_at, describe_ranges
-from .requests import AddressProblem
+from carp_operator.services.allocator import AddressAllocator
+from carp_operator.services.pools import Address, address_at, describe_ranges
+from carp_operator.services.requests import AddressProblem
 
 _MAX_ADDRESSES_TO_SCAN = 65_536
 _MAX_SMALL_POOL_SIZE = 512

@@ -10,11 +10,10 @@ from carp_operator.api.ignored_annotations import CONSEQUENCES
 from carp_operator.api.names import ADDRESSES_ANNOTATION, SHARE_ANNOTATION
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
-
-from .allocator import AddressAllocator, Basis
-from .pools import Address
-from .requests import AddressProblem, reassign_hint
-from .sharing import why_not_joined
+from carp_operator.services.allocator import AddressAllocator, Basis
+from carp_operator.services.pools import Address
+from carp_operator.services.requests import AddressProblem, reassign_hint
+from carp_operator.services.sharing import why_not_joined
 
 
 def find_warning(

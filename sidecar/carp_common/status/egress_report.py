@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
-from .fields import ADDRESS, MESSAGE, Flag, ListOf, Number, Record, Text
-from .reader import Reader
+from carp_common.status.fields import ADDRESS, MESSAGE, Flag, ListOf, Number, Record, Text
+from carp_common.status.reader import Reader
 
 _REPORT = Record(
     "One address of one Service.",

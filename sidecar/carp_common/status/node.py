@@ -1,7 +1,7 @@
 """The status of a CarpNode. ``carp_agent.report`` writes it, and the operator reads it."""
 
-from .detour_report import DETOUR_REPORT
-from .fields import (
+from carp_common.status.detour_report import DETOUR_REPORT
+from carp_common.status.fields import (
     ADDRESS,
     MESSAGE,
     Flag,
@@ -11,7 +11,7 @@ from .fields import (
     Text,
     Time,
 )
-from .group_report import GROUP_REPORT
+from carp_common.status.group_report import GROUP_REPORT
 
 MAX_GROUPS_OF_A_NODE = 1024
 """The maximum number of groups in a CarpNode, because lists in a schema need a bound.

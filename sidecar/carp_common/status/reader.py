@@ -7,7 +7,7 @@ and a missing field leaves its attribute at the default.
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, TypeVar
 
-from .fields import Field, Flag, ListOf, Number, Record, Text, Time
+from carp_common.status.fields import Field, Flag, ListOf, Number, Record, Text, Time
 
 _Value = TypeVar("_Value")
 _Convert = Callable[[Any], Any]

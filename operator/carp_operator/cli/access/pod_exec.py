@@ -4,8 +4,8 @@ import re
 import subprocess
 from collections.abc import Sequence
 
-from . import kubectl
-from .session import Session
+from carp_operator.cli.access import kubectl
+from carp_operator.cli.access.session import Session
 
 _NOISE = re.compile(r"command terminated|[EIW]\d{4} \d\d:\d\d:")
 """The start of kubectl's note about the exit code, or of a line of its log (``E0103 11:34:``)."""

@@ -12,10 +12,9 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 
+from carp_operator.cli.access.pod_exec import error_output, run_sidecar
+from carp_operator.cli.access.session import Session
 from carp_operator.cli.model.snapshot import Snapshot, StaticAnswer
-
-from .pod_exec import error_output, run_sidecar
-from .session import Session
 
 _TIMEOUT_S = 5
 """The timeout for one pod. The pod of a dead node delays the whole status for this long."""

@@ -14,12 +14,11 @@ from typing import Any, NamedTuple
 from carp_operator.api.outages import outage_of, read_outages
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.service import Service
+from carp_operator.cli.checks.share_checks import TIMEOUT_S, Trial, try_shares
 from carp_operator.cli.health.findings import Finding, Level
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.text import listed
 from carp_operator.groups.doubts import unheard_members
-
-from .share_checks import TIMEOUT_S, Trial, try_shares
 
 _PARALLEL_CONNECTIONS = 128
 _NO_ROUTE = (errno.ENETUNREACH, errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)

@@ -30,6 +30,9 @@ from carp_operator.cli.access.cluster import Cluster, NotInstalled
 from carp_operator.cli.access.pod_exec import error_output, run_sidecar
 from carp_operator.cli.access.session import DONE, FAILED, Session, cluster_options
 from carp_operator.cli.access.static_pods import StaticPods
+from carp_operator.cli.checks import client_checks, cni_checks
+from carp_operator.cli.checks.platform_checks import check_platform
+from carp_operator.cli.checks.proxy_checks import check_service_proxy
 from carp_operator.cli.health.evaluation import evaluate, evaluate_pods
 from carp_operator.cli.health.findings import Finding, Level, worst
 from carp_operator.cli.health.service_findings import egress_findings
@@ -39,10 +42,6 @@ from carp_operator.cli.terminal import Screen, message_table
 from carp_operator.cli.text import count, listed
 from carp_operator.groups.spec_warnings import spec_warnings
 from carp_operator.kube import paths
-
-from . import client_checks, cni_checks
-from .platform_checks import check_platform
-from .proxy_checks import check_service_proxy
 
 _HELP = """Begins with all that `kubectl carp status` finds, and then checks whether settings of
 kube-proxy, Calico, Flannel or Cilium do harm together with your groups. It names the settings that

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 
 from carp_operator.api.group import CarpGroup
+from carp_operator.cli.checks.cni_checks import replaces_kube_proxy
 from carp_operator.cli.health.findings import Finding, Level
 from carp_operator.cli.model.service_proxy import (
     ServiceProxy,
@@ -18,8 +19,6 @@ from carp_operator.cli.model.snapshot import Snapshot
 from carp_operator.cli.text import listed
 from carp_operator.groups.waiting import cilium_replaces_kube_proxy
 from carp_protocol.settings.config import Detection, MacAddress
-
-from .cni_checks import replaces_kube_proxy
 
 WAITING_POOL = "group: {detection: DeadTime, advertisementInterval: 1s}"
 """The settings of a CarpPool whose addresses do not move in a short pause."""

@@ -5,10 +5,9 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple, Self
 
 from carp_operator.api.reasons import Note
+from carp_operator.cli.health.findings import Finding, Level, worst
 from carp_operator.cli.model.snapshot import GroupSnapshot
 from carp_operator.cli.text import count, named
-
-from .findings import Finding, Level, worst
 
 _OPERATOR_HEADLINES: dict[str, str] = {
     Note.OPERATOR_SILENT: "the operator is silent",

@@ -5,12 +5,11 @@ from collections.abc import Iterable, Mapping
 
 from carp_operator.api.group import parse_time
 from carp_operator.api.reasons import MemberReason, Note
+from carp_operator.cli.health.cluster_status import LostNode
+from carp_operator.cli.health.findings import Finding
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.text import age
 from carp_operator.groups.avoided_hosts import find_avoided
-
-from .cluster_status import LostNode
-from .findings import Finding
 
 _LAST_REPORT_S = 3.0
 """The last report of a dead node can be stored this long after it has stopped answering pings."""

@@ -11,6 +11,7 @@ from carp_common.large_clusters import SMALL_CLUSTER_NODES
 from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import Note
+from carp_operator.cli.health.findings import Cause, Finding, Kind, Level, ObjectRef
 from carp_operator.cli.model import draining
 from carp_operator.cli.model.node_pods import NodePod
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
@@ -19,8 +20,6 @@ from carp_operator.groups.avoided_hosts import find_avoided
 from carp_operator.groups.doubts import Doubt, Effect
 from carp_operator.groups.node_warnings import NodeWarning, Origin, warnings_with_origins
 from carp_protocol.errors import group_of_problem
-
-from .findings import Cause, Finding, Kind, Level, ObjectRef
 
 RECENT_S = 900.0
 """For how long the status shows a warning that was logged once."""

@@ -9,10 +9,9 @@ from collections.abc import Collection, Iterator
 
 from carp_operator.api.reasons import Note
 from carp_operator.api.refused_writes import WriteTarget, Written, one_line, refusal_message
+from carp_operator.cli.health.findings import Cause, Finding, Level, ObjectRef
 from carp_operator.cli.model.snapshot import Snapshot
 from carp_operator.cli.text import age
-
-from .findings import Cause, Finding, Level, ObjectRef
 
 
 def refusal_findings(

@@ -15,14 +15,13 @@ from carp_common.status.codes import Code
 from carp_operator.api.names import KUBE_PROXY_CHECK
 from carp_operator.api.reasons import MemberReason, Note, Reason, ServiceReason
 from carp_operator.api.refused_writes import LISTED_WRITES, Written
+from carp_operator.cli.health.cluster_status import ClusterStatus
+from carp_operator.cli.health.findings import Cause, Finding, Kind, Level, ObjectRef, worst
 from carp_operator.cli.model.snapshot import GroupSnapshot
 from carp_operator.cli.text import listed
 from carp_operator.groups.doubts import MEMBER_REASONS
 from carp_operator.groups.member_messages import NO_BACKUP
 from carp_operator.groups.unserved import START_THE_PROXY, cannot_serve
-
-from .cluster_status import ClusterStatus
-from .findings import Cause, Finding, Kind, Level, ObjectRef, worst
 
 _Findings = Mapping[str, tuple[Finding, ...]]
 

@@ -13,11 +13,10 @@ from carp_operator.api.reasons import (
     SpreadReason,
 )
 from carp_operator.api.service import Service
+from carp_operator.cli.health.findings import Finding, Kind, Level, ObjectRef
 from carp_operator.cli.model.pending_services import NO_POOL, awaited_pools, is_unclaimed
 from carp_operator.cli.model.snapshot import Snapshot
 from carp_operator.cli.text import listed
-
-from .findings import Finding, Kind, Level, ObjectRef
 
 _HARMLESS_POOL_REASONS = (PoolReason.REVERSED, PoolReason.NO_PREFERRED_NODE)
 """These are only notes, because the pool works."""

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from carp_common.status import notes
 from carp_operator.api.names import CONTROL_PLANE_LABEL
 from carp_operator.api.reasons import Note, Reason
+from carp_operator.cli.health.findings import Finding, Level
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.model.static_groups import (
     StaticReports,
@@ -17,8 +18,6 @@ from carp_operator.cli.model.static_groups import (
     why_not_ready,
 )
 from carp_operator.cli.text import listed
-
-from .findings import Finding, Level
 
 _CODES: dict[str, str] = {
     notes.CHECK_FAILS: Reason.HEALTH_CHECK_FAILED,

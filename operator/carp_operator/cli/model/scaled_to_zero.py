@@ -11,8 +11,7 @@ from carp_common.status.group_report import MAX_OUTAGES
 from carp_operator.api.outages import read_outages
 from carp_operator.api.reasons import Reason
 from carp_operator.api.service import Service
-
-from .snapshot import GroupSnapshot, Snapshot
+from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 
 
 def without_pods(groups: Iterable[GroupSnapshot], services: Collection[Service]) -> list[Service]:

@@ -18,13 +18,12 @@ from carp_operator.cli.health.group_findings import exclude_dead_members
 from carp_operator.cli.lookup import GROUP_HELP, UnknownName, find_pool, groups_for
 from carp_operator.cli.model.preference import candidates, destinations, preferred_to
 from carp_operator.cli.model.snapshot import GroupSnapshot
+from carp_operator.cli.moves.handover import TIMEOUT_S, hand_over
 from carp_operator.cli.show.views import addresses
 from carp_operator.cli.terminal import Screen, compact_table
 from carp_operator.cli.text import listed
 from carp_operator.groups.doubts import Doubt
 from carp_protocol.settings.config import Mode
-
-from .handover import TIMEOUT_S, hand_over
 
 _HELP = f"""Balances the groups among nodes. After nodes have restarted one after the other, a few
 of them have most of the groups, because a group stays where it is when a node comes back.

@@ -22,9 +22,8 @@ from carp_operator.cli.access.pod_exec import error_output, run_sidecar
 from carp_operator.cli.access.session import Session
 from carp_operator.cli.access.waiting import Deadline
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
+from carp_operator.cli.moves.handover import hand_over
 from carp_operator.cli.text import listed
-
-from .handover import hand_over
 
 _T = TypeVar("_T")
 _EXEC_TIMEOUT_S = 15

@@ -28,13 +28,18 @@ from carp_operator.cli.lookup import (
 )
 from carp_operator.cli.model.rotation_progress import read_rotation
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
+from carp_operator.cli.show.detail import Detail, render_detail
+from carp_operator.cli.show.documents import (
+    as_text,
+    egress_documents,
+    event_documents,
+    group_document,
+    spread_documents,
+)
+from carp_operator.cli.show.egress import find_egress
+from carp_operator.cli.show.pool import find_pool_detail, pool_document, render_pool
 from carp_operator.cli.terminal import Screen
 from carp_operator.groups.member_messages import describe_demotion
-
-from .detail import Detail, render_detail
-from .documents import as_text, egress_documents, event_documents, group_document, spread_documents
-from .egress import find_egress
-from .pool import find_pool_detail, pool_document, render_pool
 
 _HELP = f"""Shows everything about a group: its members in the order in which they take over, each
 node's share of a spread address and its ports for egress, the conditions with their messages, the

@@ -18,12 +18,11 @@ from carp_operator.cli.health.cluster_status import ClusterStatus
 from carp_operator.cli.health.findings import Finding, Kind, Level, worst
 from carp_operator.cli.health.repeats import mark_repeats, merge_by_cause
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
+from carp_operator.cli.show.documents import finding_documents, preference_fields
+from carp_operator.cli.show.views import describe_preference, finding_table, master_cell
 from carp_operator.cli.terminal import compact_table, fact_table
 from carp_operator.cli.text import listed
 from carp_operator.services.pools import describe_ranges
-
-from .documents import finding_documents, preference_fields
-from .views import describe_preference, finding_table, master_cell
 
 
 class Assigned(NamedTuple):

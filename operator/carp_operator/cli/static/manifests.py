@@ -16,10 +16,9 @@ from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import CarpGroup, read_group
 from carp_operator.api.group_schema import group_crd
 from carp_operator.api.names import GROUP, VERSION
+from carp_operator.cli.static.schema_check import check, with_defaults
 from carp_operator.user_yaml import read_yaml
 from carp_protocol.errors import ConfigError, Problem
-
-from .schema_check import check, with_defaults
 
 _API_VERSION = f"{GROUP}/{VERSION}"
 _SUFFIXES = {".yaml", ".yml", ".json"}

@@ -12,8 +12,7 @@ from typing import Any
 
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.node import read_node
-
-from .manifests import Document
+from carp_operator.cli.static.manifests import Document
 
 _HOSTNAME_LABEL = "kubernetes.io/hostname"
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?")
