@@ -17,7 +17,7 @@ from typing import Any
 from bench import results
 from bench.loss import burst_share, dead_time_s, false_per_advert
 from bench.segment import BIN_S, LAN, Group, Segment, Weather, windows
-from carp_operator.groups.ranks import rank_members
+from carp_operator.groups.plan.ranks import rank_members
 from carp_protocol.settings.config import Authentication, Detection, GroupConfig
 from simulation.members import make_config
 

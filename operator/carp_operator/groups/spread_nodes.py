@@ -9,7 +9,7 @@ from typing import Any
 
 from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.node import Interface, Node
-from carp_operator.groups.decision import Decision
+from carp_operator.groups.plan.decision import Decision
 
 
 def spread_status(

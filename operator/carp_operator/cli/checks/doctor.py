@@ -40,7 +40,7 @@ from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.show.protections import ingress_remedy
 from carp_operator.cli.terminal import Screen, message_table
 from carp_operator.cli.text import count, listed
-from carp_operator.groups.spec_warnings import spec_warnings
+from carp_operator.groups.plan.spec_warnings import spec_warnings
 from carp_operator.kube import paths
 
 _HELP = """Begins with all that `kubectl carp status` finds, and then checks whether settings of

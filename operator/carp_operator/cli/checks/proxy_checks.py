@@ -17,7 +17,7 @@ from carp_operator.cli.model.service_proxy import (
 )
 from carp_operator.cli.model.snapshot import Snapshot
 from carp_operator.cli.text import listed
-from carp_operator.groups.waiting import cilium_replaces_kube_proxy
+from carp_operator.groups.plan.waiting import cilium_replaces_kube_proxy
 from carp_protocol.settings.config import Detection, MacAddress
 
 WAITING_POOL = "group: {detection: DeadTime, advertisementInterval: 1s}"

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from carp_operator.api.group import read_group
-from carp_operator.groups.spec_warnings import spec_warnings
+from carp_operator.groups.plan.spec_warnings import spec_warnings
 from unit.operator.fake_cluster import NODES, FakeApi, FakeClock, carp_node, group, members, node, run
 
 

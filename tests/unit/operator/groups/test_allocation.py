@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import Node
 from carp_operator.api.reasons import Reason
-from carp_operator.groups.allocation import Claim, CurrentAllocation, VhidCandidates, allocate, vhid_candidates
+from carp_operator.groups.plan.allocation import Claim, CurrentAllocation, VhidCandidates, allocate, vhid_candidates
 from carp_operator.groups.world import Refusal, World
 from lab.fakes.pieces import group
 from lab.fakes.world import Cluster

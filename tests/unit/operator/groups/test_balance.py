@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
 from carp_operator.controller.cache import Kind
-from carp_operator.groups.entries import refresh_entry
+from carp_operator.groups.plan.entries import refresh_entry
 from carp_operator.kube.bodies import carp_node_body
 from lab.fakes.service_world import ServiceWorld
 from lab.fakes.world import Cluster
@@ -214,7 +214,7 @@ def test_groups_of_a_sync_group_have_the_same_ranks() -> None:
 
 
 def test_groups_with_fewer_members_than_nodes_are_balanced_too(monkeypatch):
-    monkeypatch.setattr("carp_operator.groups.continuity._SERVICE_GROUP_MEMBERS", 2)
+    monkeypatch.setattr("carp_operator.groups.plan.continuity._SERVICE_GROUP_MEMBERS", 2)
     cluster = ServiceWorld(nodes="abcdef")
     cluster.pool("lan", "10.77.0.101-10.77.0.200")
     for number in range(6):

@@ -12,7 +12,7 @@ import pytest
 
 from carp_operator.api.names import EXCLUDE_LABEL
 from carp_operator.controller.cache import Kind
-from carp_operator.groups import continuity
+from carp_operator.groups.plan import continuity
 from lab.fakes.service_world import ServiceWorld
 
 ZONES = {"a": "east", "b": "east", "c": "east", "d": "west"}

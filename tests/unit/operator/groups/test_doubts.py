@@ -14,8 +14,8 @@ from carp_operator.cli.model.node_pods import NodePod
 from carp_operator.cli.model.snapshot import Snapshot, read_group_snapshot
 from carp_operator.controller.cache import Kind
 from carp_operator.groups import doubts
-from carp_operator.groups.continuity import working_nodes
 from carp_operator.groups.doubts import Doubt, Effect, doubt_about, unheard_members
+from carp_operator.groups.plan.continuity import working_nodes
 from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import Cluster
 

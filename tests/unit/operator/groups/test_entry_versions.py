@@ -3,7 +3,7 @@
 import hashlib
 from ipaddress import ip_address
 
-from carp_operator.groups.entries import has_valid_version, with_addresses, with_rank
+from carp_operator.groups.plan.entries import has_valid_version, with_addresses, with_rank
 
 ENTRY = {"vhid": 1, "addresses": ["10.0.0.5", "10.0.0.6"], "advskew": 0, "version": "old", "handover": {"id": "1"}}
 

@@ -10,7 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from carp_operator.api.reasons import Reason
 from carp_operator.controller.cache import Kind
-from carp_operator.groups.keys import next_ring, source_key
+from carp_operator.groups.plan.keys import next_ring, source_key
 from carp_operator.groups.world import KeyRing, Refusal
 from lab.fakes.pieces import group
 from lab.fakes.prebuilt import prebuilt

@@ -7,7 +7,7 @@ import pytest
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import Reason
-from carp_operator.groups.membership import runs_here, select_members
+from carp_operator.groups.plan.membership import runs_here, select_members
 from carp_operator.groups.world import KeyRing, World
 from lab.fakes.pieces import carp_node, group, interface, node, world
 

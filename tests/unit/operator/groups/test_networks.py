@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from carp_operator.api.node import Interface
-from carp_operator.groups.networks import find_interface, networks_of, placement_of, placement_of_entry
+from carp_operator.groups.plan.networks import find_interface, networks_of, placement_of, placement_of_entry
 from lab.fakes.pieces import group, interface
 
 ETH0 = interface("eth0", "10.77.0.1/24", "fd77::1/64")

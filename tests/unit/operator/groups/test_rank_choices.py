@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_operator.groups.ranks import RankBalancer, rank_members
+from carp_operator.groups.plan.ranks import RankBalancer, rank_members
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_operator.groups.ranks import MAX_MEMBERS, WIDEST_STEP, rank_members
+from carp_operator.groups.plan.ranks import MAX_MEMBERS, WIDEST_STEP, rank_members
 
 NAMES = st.sets(st.integers(0, 400).map("node-{}".format), max_size=320)
 

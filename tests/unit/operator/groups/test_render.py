@@ -12,7 +12,7 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import EXCLUDE_LABEL, MANAGED_BY, POOL_LABEL
 from carp_operator.api.node_schema import node_crd
 from carp_operator.api.reasons import Reason
-from carp_operator.groups.entries import (
+from carp_operator.groups.plan.entries import (
     demotion_of,
     entries_for,
     refresh_entry,

@@ -10,7 +10,7 @@ from carp_common.sealed_keys import sealing_context
 from carp_operator.api.names import key_ring_name
 from carp_operator.api.node import NO_KEYS, SealedKeys
 from carp_operator.controller.cache import Kind
-from carp_operator.groups.keys import NodeKeys
+from carp_operator.groups.plan.keys import NodeKeys
 from carp_operator.kube.sealing import seal
 from lab.fakes.world import Cluster
 from lab.kube.sealing import PRIVATE_KEY, PUBLIC_KEY

@@ -15,7 +15,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from carp_common.user_files import MB
-from carp_operator.groups.ranks import rank_members
+from carp_operator.groups.plan.ranks import rank_members
 from carp_protocol.errors import ConfigError
 from carp_protocol.packets.auth import CompatibleDigest
 from carp_protocol.settings.config import Dialect, MacAddress, Mode

@@ -13,7 +13,7 @@ from collections.abc import Collection, Container, Mapping
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.group_status import FALLBACK_TIER
 from carp_operator.api.node import Node
-from carp_operator.groups.ranks import RankBalancer
+from carp_operator.groups.plan.ranks import RankBalancer
 
 
 def tiers_of(group: CarpGroup, names: Collection[str], nodes: Mapping[str, Node]) -> dict[str, int]:

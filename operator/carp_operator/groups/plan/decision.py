@@ -11,8 +11,8 @@ from dataclasses import dataclass, field, replace
 from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.reasons import Reason
-from carp_operator.groups.continuity import choose_members, substitute_members
-from carp_operator.groups.entries import (
+from carp_operator.groups.plan.continuity import choose_members, substitute_members
+from carp_operator.groups.plan.entries import (
     demotion_of,
     entries_for,
     has_valid_version,
@@ -21,12 +21,12 @@ from carp_operator.groups.entries import (
     with_members,
     with_rank,
 )
-from carp_operator.groups.keys import next_ring, source_key
-from carp_operator.groups.membership import Membership
-from carp_operator.groups.networks import find_interface, placement_of_entry
-from carp_operator.groups.preference import order_by_tier, tiers_of
-from carp_operator.groups.ranks import RankBalancer, rank_members
-from carp_operator.groups.waiting import with_waiting
+from carp_operator.groups.plan.keys import next_ring, source_key
+from carp_operator.groups.plan.membership import Membership
+from carp_operator.groups.plan.networks import find_interface, placement_of_entry
+from carp_operator.groups.plan.preference import order_by_tier, tiers_of
+from carp_operator.groups.plan.ranks import RankBalancer, rank_members
+from carp_operator.groups.plan.waiting import with_waiting
 from carp_operator.groups.world import KeyRing, Member, Refusal, World
 from carp_protocol.settings.config import Mode
 

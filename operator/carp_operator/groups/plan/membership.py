@@ -14,7 +14,7 @@ from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Interface, Node
 from carp_operator.api.reasons import Reason
-from carp_operator.groups.networks import (
+from carp_operator.groups.plan.networks import (
     find_interface,
     placement_of,
     placement_of_entry,

@@ -18,10 +18,10 @@ from carp_operator.api.group_status import FALLBACK_TIER
 from carp_operator.api.node import Interface
 from carp_operator.api.reasons import Reason
 from carp_operator.groups.doubts import Effect, find_doubts, with_effect
-from carp_operator.groups.entries import demotion_of
-from carp_operator.groups.membership import Membership
-from carp_operator.groups.networks import find_interface, networks_of, placement_of_entry
-from carp_operator.groups.ranks import MAX_MEMBERS, RankBalancer, shuffled
+from carp_operator.groups.plan.entries import demotion_of
+from carp_operator.groups.plan.membership import Membership
+from carp_operator.groups.plan.networks import find_interface, networks_of, placement_of_entry
+from carp_operator.groups.plan.ranks import MAX_MEMBERS, RankBalancer, shuffled
 from carp_operator.groups.world import Refusal, World
 from carp_protocol.settings.config import PeerMode
 
