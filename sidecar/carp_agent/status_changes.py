@@ -57,7 +57,7 @@ def classify(latest: Status, written: Status, *, marks_pods: bool, is_recent: bo
 def _master_evidence(status: Status) -> tuple[object, ...]:
     """Return the parts of a status from which the operator determines the master of each group.
 
-    They must cover everything that ``carp_operator.groups.masters`` reads.
+    They must cover everything that ``carp_operator.groups.status.masters`` reads.
     """
     groups = status.get("groups", ())
     return (

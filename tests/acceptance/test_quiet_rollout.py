@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from carp_operator.groups.restarts import GRACE_S
+from carp_operator.groups.status.restarts import GRACE_S
 from lab.clusters import on_and_off
 from lab.clusters.on_and_off import ON, POLICIES, deployment, losses, settle, wait_pods
 from lab.clusters.pod_network import Masquerading

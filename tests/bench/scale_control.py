@@ -9,7 +9,7 @@ from collections import Counter
 from bench.scale_cluster import LONG_S, memory_mb, processor_s
 from bench.scale_groups import GROUP, say, writes
 from bench.scale_layout import node_name
-from carp_operator.groups.restarts import GRACE_S
+from carp_operator.groups.status.restarts import GRACE_S
 from lab.hosts.namespace import wait_until
 from lab.kube.groups import CARP_NODE
 

@@ -12,7 +12,7 @@ from carp_common.detour_view import VIEW_FILE
 from carp_common.outdated import DEMOTION
 from carp_common.status.codes import Code
 from carp_common.times import write_time
-from carp_operator.groups.node_warnings import warnings_of
+from carp_operator.groups.status.node_warnings import warnings_of
 from carp_protocol.fitness import Fitness
 from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group
 from netns.node_pod import GROUP, NodePod

@@ -14,8 +14,8 @@ from carp_common.backoff import Backoff
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget, Written
 from carp_operator.controller.cache import Cache, Kind
-from carp_operator.groups.events import Event
 from carp_operator.groups.node_labels import label_changes
+from carp_operator.groups.status.events import Event
 from carp_operator.groups.undone_writes import UndoneWrites, undone_note
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError

@@ -38,9 +38,9 @@ from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget, Written
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.refusals import Refusals, refusal_events
-from carp_operator.groups.events import Event
 from carp_operator.groups.plan.keys import keys_for
 from carp_operator.groups.planner import CarpNodeWrite, Plan, Planner
+from carp_operator.groups.status.events import Event
 from carp_operator.groups.world import Changes, KeyRing
 from carp_operator.kube import paths
 from carp_operator.kube.api import Api, ApiError

@@ -16,7 +16,7 @@ from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
 from carp_operator.api.service import Service
 from carp_operator.controller.cache import Cache
-from carp_operator.groups.events import Event
+from carp_operator.groups.status.events import Event
 from carp_operator.groups.world import World
 from carp_operator.kube.api import ApiError
 

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 
 from carp_common.group_entry import GroupEntry
 from carp_operator.api.group import HANDOVER_TTL_S, HandoverRequest
-from carp_operator.groups.events import Event, handover_events
 from carp_operator.groups.history import GroupHistory
-from carp_operator.groups.member_status import StatusInput
 from carp_operator.groups.plan.entries import source_address, with_handover
+from carp_operator.groups.status.events import Event, handover_events
+from carp_operator.groups.status.member_status import StatusInput
 from carp_protocol.settings.config import Mode
 
 

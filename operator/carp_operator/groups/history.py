@@ -9,14 +9,14 @@ from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from carp_operator.groups.avoided_hosts import Avoidance
-from carp_operator.groups.masters import MasterClaims
-from carp_operator.groups.member_status import WarningKey
 from carp_operator.groups.plan.decision import Decision
 from carp_operator.groups.plan.ranks import RankBalancer
-from carp_operator.groups.restarts import Restarts
-from carp_operator.groups.silent_agents import SilentAgents
-from carp_operator.groups.unserved import OutageDebouncer
+from carp_operator.groups.status.avoided_hosts import Avoidance
+from carp_operator.groups.status.masters import MasterClaims
+from carp_operator.groups.status.member_status import WarningKey
+from carp_operator.groups.status.restarts import Restarts
+from carp_operator.groups.status.silent_agents import SilentAgents
+from carp_operator.groups.status.unserved import OutageDebouncer
 
 
 @dataclass(slots=True)

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from carp_operator.api.pod import Endpoint, Pod, ServicePort
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import refusal_message
-from carp_operator.groups.events import Event
+from carp_operator.groups.status.events import Event
 from carp_operator.marks.silent_hosts import MarkDecision
 
 

@@ -15,7 +15,7 @@ from carp_operator.api.names import (
 )
 from carp_operator.api.reasons import EventReason
 from carp_operator.egress.planner import EgressWrite
-from carp_operator.groups.events import Event
+from carp_operator.groups.status.events import Event
 from carp_operator.groups.undone_writes import UndoneWrites, undone_note
 from carp_operator.services.events import service_event
 from carp_operator.services.spread_conditions import SpreadWrite

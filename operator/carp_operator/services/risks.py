@@ -8,7 +8,7 @@ from carp_common.status.group_report import GroupReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.service import Service
 from carp_operator.groups.doubts import Effect, unaffected_nodes, unheard_members
-from carp_operator.groups.node_warnings import warnings_of
+from carp_operator.groups.status.node_warnings import warnings_of
 from carp_operator.groups.world import World
 from carp_operator.services.pools import Address
 

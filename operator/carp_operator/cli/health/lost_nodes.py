@@ -9,7 +9,7 @@ from carp_operator.cli.health.cluster_status import LostNode
 from carp_operator.cli.health.findings import Finding
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.text import age
-from carp_operator.groups.avoided_hosts import find_avoided
+from carp_operator.groups.status.avoided_hosts import find_avoided
 
 _LAST_REPORT_S = 3.0
 """The last report of a dead node can be stored this long after it has stopped answering pings."""

@@ -16,9 +16,9 @@ from carp_operator.cli.model import draining
 from carp_operator.cli.model.node_pods import NodePod
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.text import age, count, listed, named
-from carp_operator.groups.avoided_hosts import find_avoided
 from carp_operator.groups.doubts import Doubt, Effect
-from carp_operator.groups.node_warnings import NodeWarning, Origin, warnings_with_origins
+from carp_operator.groups.status.avoided_hosts import find_avoided
+from carp_operator.groups.status.node_warnings import NodeWarning, Origin, warnings_with_origins
 from carp_protocol.errors import group_of_problem
 
 RECENT_S = 900.0

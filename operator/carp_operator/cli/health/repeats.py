@@ -20,8 +20,8 @@ from carp_operator.cli.health.findings import Cause, Finding, Kind, Level, Objec
 from carp_operator.cli.model.snapshot import GroupSnapshot
 from carp_operator.cli.text import listed
 from carp_operator.groups.doubts import MEMBER_REASONS
-from carp_operator.groups.member_messages import NO_BACKUP
-from carp_operator.groups.unserved import START_THE_PROXY, cannot_serve
+from carp_operator.groups.status.member_messages import NO_BACKUP
+from carp_operator.groups.status.unserved import START_THE_PROXY, cannot_serve
 
 _Findings = Mapping[str, tuple[Finding, ...]]
 

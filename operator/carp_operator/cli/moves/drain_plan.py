@@ -1,7 +1,7 @@
 """Simulates the drain of a node: which member would take over each virtual IP. No IO.
 
 The simulation uses the reported state of the members, and the order in which they take over
-(``groups/successor.py``). ``drain.py`` prints the result.
+(``groups/status/successor.py``). ``drain.py`` prints the result.
 """
 
 from collections.abc import Iterable

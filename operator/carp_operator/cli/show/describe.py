@@ -39,7 +39,7 @@ from carp_operator.cli.show.documents import (
 from carp_operator.cli.show.egress import find_egress
 from carp_operator.cli.show.pool import find_pool_detail, pool_document, render_pool
 from carp_operator.cli.terminal import Screen
-from carp_operator.groups.member_messages import describe_demotion
+from carp_operator.groups.status.member_messages import describe_demotion
 
 _HELP = f"""Shows everything about a group: its members in the order in which they take over, each
 node's share of a spread address and its ports for egress, the conditions with their messages, the

@@ -12,7 +12,7 @@ import yaml
 
 from carp_operator.cli.model.snapshot import read_group_snapshot
 from carp_operator.cli.show.detail import capture_command
-from carp_operator.groups.successor import successor
+from carp_operator.groups.status.successor import successor
 from carp_protocol.settings.config import Dialect, Mode
 from unit.operator.cli.samples import healthy
 from unit.operator.fake_cluster import (

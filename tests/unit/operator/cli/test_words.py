@@ -5,7 +5,7 @@ import json
 import pytest
 
 from carp_operator.cli.checks import client_checks
-from carp_operator.groups.events import describe_cause
+from carp_operator.groups.status.events import describe_cause
 from carp_protocol.reason import Reason
 from unit.operator.cli.samples import healthy
 from unit.operator.fake_cluster import FakeApi, event, group, member, members, run, service

@@ -18,8 +18,8 @@ from carp_operator.controller import reconciler as reconciler_module
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.node_labels import NodeLabels
 from carp_operator.controller.reconciler import Reconciler
-from carp_operator.groups.events import Event
 from carp_operator.groups.planner import CarpNodeWrite, Plan, Planner
+from carp_operator.groups.status.events import Event
 from carp_operator.groups.world import Changes, KeyRing
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.metrics import Metrics

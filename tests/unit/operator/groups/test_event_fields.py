@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from carp_operator.groups.avoided_hosts import Avoidance, avoidance_events
-from carp_operator.groups.events import (
+from carp_operator.groups.status.avoided_hosts import Avoidance, avoidance_events
+from carp_operator.groups.status.events import (
     Event,
     handover_events,
     key_events,

@@ -7,7 +7,7 @@ import pytest
 
 from carp_operator.api.reasons import EventReason
 from carp_operator.controller.cache import Kind
-from carp_operator.groups.events import Event, transition_events
+from carp_operator.groups.status.events import Event, transition_events
 from carp_protocol.effects import State
 from carp_protocol.election.rules import TRANSITIONS
 from lab.fakes.pieces import group, report

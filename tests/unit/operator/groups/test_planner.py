@@ -7,8 +7,8 @@ import pytest
 
 from carp_operator.api.node import read_carp_node
 from carp_operator.controller.cache import Kind
-from carp_operator.groups.masters import SUCCESSOR_TIMEOUT_S
-from carp_operator.groups.silent_agents import SILENCE_S
+from carp_operator.groups.status.masters import SUCCESSOR_TIMEOUT_S
+from carp_operator.groups.status.silent_agents import SILENCE_S
 from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import KEY, NODES, Cluster
 

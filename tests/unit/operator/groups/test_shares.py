@@ -3,7 +3,7 @@
 import pytest
 
 from carp_operator.api.node import read_carp_node
-from carp_operator.groups.shares import Share, SpreadStatus, evaluate_spread
+from carp_operator.groups.status.shares import Share, SpreadStatus, evaluate_spread
 from carp_protocol.fitness import Fitness
 from unit.operator.fake_cluster import carp_node, report
 

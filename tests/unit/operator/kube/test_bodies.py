@@ -9,8 +9,8 @@ import pytest
 from carp_operator.api.group_schema import group_crd
 from carp_operator.api.node_schema import node_crd
 from carp_operator.api.reasons import EventReason
-from carp_operator.groups.events import Event
 from carp_operator.groups.planner import CarpNodeWrite
+from carp_operator.groups.status.events import Event
 from carp_operator.groups.world import KeyRing
 from carp_operator.kube.bodies import carp_node_body, event_body, read_ring, read_secret, ring_body, status_body
 from lab.fakes.admission import admit

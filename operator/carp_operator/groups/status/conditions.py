@@ -8,10 +8,10 @@ from carp_operator.api.conditions import Condition, find_condition, storable_tex
 from carp_operator.api.outages import Outage
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
-from carp_operator.groups.member_messages import NO_BACKUP, describe_used_address, join_names
-from carp_operator.groups.member_status import StatusInput
 from carp_operator.groups.plan.spec_warnings import spec_warnings
-from carp_operator.groups.rollout import has_rolled_out, reconciling, stalled
+from carp_operator.groups.status.member_messages import NO_BACKUP, describe_used_address, join_names
+from carp_operator.groups.status.member_status import StatusInput
+from carp_operator.groups.status.rollout import has_rolled_out, reconciling, stalled
 from carp_operator.groups.stored import AlteredWrite
 from carp_operator.groups.world import Refusal
 from carp_protocol.settings.config import Exec, HostPorts, Mode

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import EventReason
 from carp_operator.groups.doubts import Effect, find_doubts, with_effect
-from carp_operator.groups.events import Event
+from carp_operator.groups.status.events import Event
 
 
 class Avoidance(NamedTuple):

@@ -18,7 +18,7 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from carp_operator.api.outages import Outage, read_outages
 from carp_operator.api.reasons import ConditionType, Reason
-from carp_operator.groups.member_messages import describe_failure
+from carp_operator.groups.status.member_messages import describe_failure
 from carp_protocol.election.timing import PARKED_S
 from carp_protocol.fitness import Fitness
 

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from carp_common.status.group_report import GroupReport
 from carp_operator.api.node import CarpNode
-from carp_operator.groups.member_status import StatusInput
+from carp_operator.groups.status.member_status import StatusInput
 from carp_protocol.reason import Reason
 
 GRACE_S = 25.0

@@ -12,7 +12,8 @@ from carp_operator.api.conditions import Condition, storable_text
 from carp_operator.api.group_status import GROUP_STATUS, MAX_LISTED_MEMBERS, SUMMARY_BYTES
 from carp_operator.api.outages import Outage
 from carp_operator.api.reasons import ConditionType, Reason
-from carp_operator.groups.group_conditions import (
+from carp_operator.groups.plan.spec_warnings import has_unchecked_api_address
+from carp_operator.groups.status.conditions import (
     accepted_condition,
     degraded_condition,
     parked_condition,
@@ -21,12 +22,11 @@ from carp_operator.groups.group_conditions import (
     rollout_condition,
     split_brain_condition,
 )
-from carp_operator.groups.member_status import StatusInput, member_status
-from carp_operator.groups.plan.spec_warnings import has_unchecked_api_address
-from carp_operator.groups.rollout import with_rollout_condition
-from carp_operator.groups.spread_nodes import spread_status
-from carp_operator.groups.successor import successor
-from carp_operator.groups.unserved import find_outages, unserved_condition
+from carp_operator.groups.status.member_status import StatusInput, member_status
+from carp_operator.groups.status.rollout import with_rollout_condition
+from carp_operator.groups.status.spread_nodes import spread_status
+from carp_operator.groups.status.successor import successor
+from carp_operator.groups.status.unserved import find_outages, unserved_condition
 
 
 def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from carp_common.status.group_report import GroupReport
 from carp_operator.api.group import CarpGroup, MasterRecord
 from carp_operator.api.names import key_ring_name
 from carp_operator.api.reasons import ConditionType, EventReason, Reason
-from carp_operator.groups.member_status import WarningKey
+from carp_operator.groups.status.member_status import WarningKey
 from carp_operator.groups.world import KeyRing, key_number
 
 _HANDOVER_CAUSES = {

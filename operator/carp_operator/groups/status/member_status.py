@@ -26,17 +26,17 @@ from carp_operator.groups.doubts import (
     find_doubts,
     with_effect,
 )
-from carp_operator.groups.masters import MasterStatus
-from carp_operator.groups.member_messages import (
+from carp_operator.groups.plan.decision import Decision
+from carp_operator.groups.status.masters import MasterStatus
+from carp_operator.groups.status.member_messages import (
     MemberWarning,
     describe_demotion,
     describe_demotions,
     describe_failure,
     describe_warning,
 )
-from carp_operator.groups.plan.decision import Decision
+from carp_operator.groups.status.unserved import fitness_of
 from carp_operator.groups.stored import AlteredWrite
-from carp_operator.groups.unserved import fitness_of
 from carp_operator.groups.world import Member, Refusal
 from carp_protocol.settings.config import Fence
 
