@@ -9,10 +9,10 @@ of the previous pod, and the API server has to accept its report. A group whose 
 does not count.
 """
 
+from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
 from carp_agent.report import reported_groups
 from carp_agent.reporter import Reporter
-from carp_agent.rollout import Rollout
 from carp_common.status.codes import Code
 
 _NO_ANSWER = "the API server has not answered yet"

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from carp_agent.key_pair import open_untrusted
+from carp_agent.apply.key_pair import open_untrusted
 from carp_common.sealed_keys import sealing_context
 from chart.helm import NAMESPACE
 from chart.installation import GROUP, IN_FORCE_S, NODE, Installation

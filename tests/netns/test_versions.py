@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
+from carp_agent.apply.document import Settings, encode, render_untrusted
 from carp_agent.carpnode import CarpNode
-from carp_agent.document import Settings, encode, render_untrusted
 from lab.hosts.network import Lab
 from lab.hosts.pod import FedSidecar
 from lab.hosts.sidecar import KEY, STEADY

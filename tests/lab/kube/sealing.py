@@ -7,7 +7,7 @@ from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from carp_agent.document import KeyName
+from carp_agent.apply.document import KeyName
 from carp_operator.api.node import NO_KEYS
 from carp_operator.groups.plan.keys import NodeKeys
 from carp_operator.kube.sealing import seal

@@ -13,9 +13,10 @@ from typing import Any
 
 import pytest
 
-from carp_agent import files, key_pair
+from carp_agent import files
 from carp_agent.agent import Agent, Options
-from carp_agent.document import Settings
+from carp_agent.apply import key_pair
+from carp_agent.apply.document import Settings
 from carp_agent.endpoints import handle_request
 from carp_agent.kube import api_probe
 from carp_agent.kube.kubeapi import Server

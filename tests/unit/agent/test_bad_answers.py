@@ -6,8 +6,8 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from carp_agent import sidecar
+from carp_agent.apply.document import Settings, render_untrusted
 from carp_agent.carpnode import CarpNode
-from carp_agent.document import Settings, render_untrusted
 from carp_agent.errors import ApiError, SidecarRefused
 from carp_agent.kube.watcher import Watcher
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from carp_agent import files
+from carp_agent.apply.configurator import Configurator
+from carp_agent.apply.document import KeyName, Settings
 from carp_agent.carpnode import CarpNode
-from carp_agent.configurator import Configurator
-from carp_agent.document import KeyName, Settings
 from carp_agent.sidecar import reload
 from lab.kube.sealing import seal_keys, write_private_key
 from unit.agent.fake_api import group

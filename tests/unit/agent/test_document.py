@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from carp_agent.apply.document import KeyName, Settings, encode, render_untrusted
 from carp_agent.carpnode import CarpNode
-from carp_agent.document import KeyName, Settings, encode, render_untrusted
 from carp_protocol.settings.config import Detection, Dialect, HttpGet, MacAddress, Mode
 from carp_protocol.settings.key_case import camel, snake
 from carp_protocol.settings.reader import read_document

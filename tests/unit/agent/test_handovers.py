@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
+from carp_agent.apply.handovers import Handovers
 from carp_agent.carpnode import CarpNode
-from carp_agent.handovers import Handovers
 from carp_common.times import write_time
 from unit.agent.fake_api import group
 

@@ -9,9 +9,9 @@ from unittest.mock import ANY, Mock, call
 import pytest
 
 from carp_agent import __version__, agent
+from carp_agent.apply.configurator import Outcome
+from carp_agent.apply.document import Settings
 from carp_agent.carpnode import CarpNode
-from carp_agent.configurator import Outcome
-from carp_agent.document import Settings
 from carp_agent.errors import ApiError, SidecarGone, SidecarRefused
 from carp_agent.view_file import ViewStatus
 from carp_common.egress_file import EGRESS_FILE

@@ -2,12 +2,12 @@
 
 import pytest
 
+from carp_agent.apply.configurator import Outcome
+from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
-from carp_agent.configurator import Outcome
 from carp_agent.errors import ApiError
 from carp_agent.readiness import Readiness
 from carp_agent.reporter import Reporter
-from carp_agent.rollout import Rollout
 from unit.fake_daemon import group_status, status_document
 
 

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 import carp_agent
+from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.reporter import Reporter
-from carp_agent.rollout import Rollout
 from unit.fake_daemon import group_status, status_document
 
 NODE = CarpNode("a", "uid", 1, {}, {})

@@ -4,9 +4,9 @@ import math
 
 import pytest
 
+from carp_agent.apply.configurator import Outcome
+from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
-from carp_agent.configurator import Outcome
-from carp_agent.rollout import Rollout
 from unit.agent.fake_api import group
 
 STARTED = "2026-03-01T12:00:00Z"

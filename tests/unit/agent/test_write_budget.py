@@ -5,9 +5,9 @@ from itertools import pairwise
 
 import pytest
 
+from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
 from carp_agent.reporter import Reporter
-from carp_agent.rollout import Rollout
 from carp_common.times import write_time
 from carp_operator.api.node import read_carp_node
 from unit.fake_daemon import group_status, status_document

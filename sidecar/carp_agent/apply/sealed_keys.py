@@ -7,8 +7,8 @@ The operator encrypts ("seals") the keys with the node's public key, and stores 
 from collections.abc import Mapping
 from pathlib import Path
 
+from carp_agent.apply.document import KeyName
 from carp_agent.carpnode import CarpNode
-from carp_agent.document import KeyName
 from carp_common.sealed_keys import sealing_context
 
 
@@ -47,7 +47,7 @@ class KeyChain:
             )
         try:
             # Imported late, because `pip install kubecarp` installs the agent without cryptography.
-            from carp_agent import key_pair
+            from carp_agent.apply import key_pair
         except ImportError as error:
             raise OSError(f"{error}; install kubecarp[operator]") from error
         private = key_pair.private_key(self._path)

@@ -7,8 +7,8 @@ nothing changes. This module does no IO, and the caller passes in the time.
 
 import math
 
+from carp_agent.apply.configurator import Outcome
 from carp_agent.carpnode import CarpNode
-from carp_agent.configurator import Outcome
 from carp_common.backoff import Backoff
 from carp_common.status.sidecar import ConfigStatus
 

@@ -15,8 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from carp_agent import files, sidecar
-from carp_agent.carpnode import CarpNode
-from carp_agent.document import (
+from carp_agent.apply.document import (
     KeyName,
     Settings,
     changed_groups,
@@ -25,8 +24,9 @@ from carp_agent.document import (
     keep_entries,
     render_untrusted,
 )
+from carp_agent.apply.sealed_keys import KeyChain
+from carp_agent.carpnode import CarpNode
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
-from carp_agent.sealed_keys import KeyChain
 from carp_common.atomic_files import draft_of
 from carp_common.status.sidecar import ConfigStatus
 from carp_common.times import read_time
