@@ -25,11 +25,12 @@ from urllib.parse import urlsplit
 
 from bench.scale_layout import node_name
 from bench.scale_stubs import detour_status, sidecar_status
-from carp_agent import agent, files, reporter
+from carp_agent import agent, files
 from carp_agent.apply.configurator import Outcome
 from carp_agent.apply.document import Settings
 from carp_agent.errors import ApiError
 from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
+from carp_agent.report import reporter
 from carp_agent.view_file import ViewFile
 from carp_common.logs import Log
 

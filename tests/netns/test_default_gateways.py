@@ -11,7 +11,7 @@ pytestmark = pytest.mark.needs("netns")
 
 
 def test_all_next_hops_of_all_tables_are_gateways_but_not_those_of_groups():
-    program = "from carp_agent.gateways import default_gateways; print(*default_gateways())"
+    program = "from carp_agent.report.gateways import default_gateways; print(*default_gateways())"
     without_rights = ["setpriv", "--bounding-set=-all", "--inh-caps=-all", "env", f"PYTHONPATH={SOURCES}"]
     with Lab.simple(1) as lab:
         host = lab["a"].namespace

@@ -5,7 +5,7 @@ The default route of the nodes leads to no client.
 
 import pytest
 
-from carp_agent.report import StatusInput, build_untrusted
+from carp_agent.report.build import StatusInput, build_untrusted
 from carp_protocol.settings.key_case import snake
 from lab.fakes.service_world import ServiceWorld
 from lab.hosts.namespace import wait_until

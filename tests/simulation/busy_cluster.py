@@ -139,7 +139,7 @@ class BusyCluster(ServiceWorld):
         monkeypatch.setattr(agent, "sidecar", Absent())
         monkeypatch.setattr(agent.Worker, "start", lambda _: None)
         monkeypatch.setattr(agent.Worker, "do", lambda worker, *job: worker._inbox.do(worker, *job))
-        monkeypatch.setattr("carp_agent.gateways.default_gateways", list)
+        monkeypatch.setattr("carp_agent.report.gateways.default_gateways", list)
         self.pods = [self._start_pod(monkeypatch, number, number in old, marks_pods) for number in range(nodes)]
         self.run(1)
 

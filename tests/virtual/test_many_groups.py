@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from carp_agent.report import StatusInput, build_untrusted
+from carp_agent.report.build import StatusInput, build_untrusted
 from lab.hosts.sidecar import group
 from virtual.world import World
 

@@ -1,4 +1,4 @@
-"""The status of a CarpNode. ``carp_agent.report`` writes it, and the operator reads it."""
+"""The status of a CarpNode. ``carp_agent.report.build`` writes it, and the operator reads it."""
 
 from carp_common.status.detour_report import DETOUR_REPORT
 from carp_common.status.fields import (

@@ -3,9 +3,9 @@
 import json
 import time
 
-from carp_agent.detour_status import DetourStatus
 from carp_agent.endpoints import Stats, handle_request
 from carp_agent.kube.kubeapi import ApiHealth
+from carp_agent.report.detour_status import DetourStatus
 from carp_common.status.detour_report import read_detour_report
 
 STATUS = {"active": True, "avoidedHosts": [{"name": "b", "state": "Silent", "since": "1970-01-01T00:01:00.500Z"}]}

@@ -64,7 +64,7 @@ class Pod(Inbox):
         monkeypatch.setattr(agent, "start_thread", self.start_thread)
         monkeypatch.setattr(agent.Worker, "start", lambda _: None)
         monkeypatch.setattr(agent.Worker, "do", lambda worker, kind, job: self._do(worker, kind, job))  # noqa: PLW0108
-        monkeypatch.setattr("carp_agent.gateways.default_gateways", lambda: ["192.0.2.254"])
+        monkeypatch.setattr("carp_agent.report.gateways.default_gateways", lambda: ["192.0.2.254"])
         self.agent = agent.Agent(options, self.log)
         self.stats = self.agent.stats
 
@@ -404,7 +404,7 @@ def test_an_unreadable_status_is_logged_once_and_not_reported(pod, document):
 
 def test_unreadable_routes_are_logged_once(make, monkeypatch):
     pod = make()
-    monkeypatch.setattr("carp_agent.gateways.default_gateways", Mock(side_effect=OSError("denied")))
+    monkeypatch.setattr("carp_agent.report.gateways.default_gateways", Mock(side_effect=OSError("denied")))
     pod.hear_sidecar()
     pod.hear_sidecar()
     message = "netlink does not show the routes of this node (denied); keep its gateways out of your pools"
@@ -475,8 +475,8 @@ def test_an_agent_that_starts_without_a_sidecar_withdraws_the_stored_master_unti
 @pytest.mark.parametrize("cause", ["reports are refused", "the configuration fails", "the routes are unreadable"])
 def test_a_warning_is_logged_again_when_its_fault_returns(make, monkeypatch, cause):
     pod, gateways = make(), Mock(return_value=[])
-    monkeypatch.setattr("carp_agent.gateways.default_gateways", gateways)
-    monkeypatch.setattr("carp_agent.gateways._PAUSE_FACTOR", 0)
+    monkeypatch.setattr("carp_agent.report.gateways.default_gateways", gateways)
+    monkeypatch.setattr("carp_agent.report.gateways._PAUSE_FACTOR", 0)
     failing, effect = {
         "reports are refused": (pod.request, ApiError("forbidden", status=403)),
         "the configuration fails": (pod.apply, lambda *_: Outcome(("disk full",))),

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from carp_agent.pacing import Pacer, round_of_turns_s
+from carp_agent.report.pacing import Pacer, round_of_turns_s
 
 ROUND_S = 100
 BACKUP = {"name": "web", "state": "Backup"}

@@ -6,8 +6,8 @@ from carp_agent.apply.configurator import Outcome
 from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError
-from carp_agent.readiness import Readiness
-from carp_agent.reporter import Reporter
+from carp_agent.report.readiness import Readiness
+from carp_agent.report.reporter import Reporter
 from unit.fake_daemon import group_status, status_document
 
 

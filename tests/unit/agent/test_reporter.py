@@ -9,7 +9,7 @@ import carp_agent
 from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError
-from carp_agent.reporter import Reporter
+from carp_agent.report.reporter import Reporter
 from unit.fake_daemon import group_status, status_document
 
 NODE = CarpNode("a", "uid", 1, {}, {})

@@ -8,9 +8,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from carp_agent import gateways
 from carp_agent.node_checks import forwarding_kernel
 from carp_agent.node_checks.forwarding import Route
+from carp_agent.report import gateways
 from carp_common.detour_view import packed
 from carp_common.kernel.netlink import ACK, DUMP, attribute, request
 

@@ -21,11 +21,11 @@ from carp_agent import __version__
 from carp_agent.apply.rollout import RetryTimer, Rollout
 from carp_agent.carpnode import PATH, CarpNode
 from carp_agent.errors import ApiError
-from carp_agent.gateways import Gateways
-from carp_agent.heartbeat import Heartbeat
 from carp_agent.kube.kubeapi import Connection
-from carp_agent.pacing import Pacer, round_of_turns_s
-from carp_agent.report import StatusInput, build_untrusted, reported_faults, unreadable_status
+from carp_agent.report.build import StatusInput, build_untrusted, reported_faults, unreadable_status
+from carp_agent.report.gateways import Gateways
+from carp_agent.report.heartbeat import Heartbeat
+from carp_agent.report.pacing import Pacer, round_of_turns_s
 from carp_agent.view_file import ViewStatus
 from carp_common.logged_warnings import WarningStatus
 from carp_common.status.detour import DetourFields

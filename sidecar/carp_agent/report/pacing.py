@@ -25,7 +25,7 @@ minutes.
 import math
 import random
 
-from carp_agent.status_changes import ChangeKind, Status, classify
+from carp_agent.report.status_changes import ChangeKind, Status, classify
 from carp_common.large_clusters import LONGEST_TURN_S, SMALL_CLUSTER_NODES
 
 _BUDGET_BYTES_PER_S = 70_000

@@ -11,8 +11,8 @@ does not count.
 
 from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
-from carp_agent.report import reported_groups
-from carp_agent.reporter import Reporter
+from carp_agent.report.build import reported_groups
+from carp_agent.report.reporter import Reporter
 from carp_common.status.codes import Code
 
 _NO_ANSWER = "the API server has not answered yet"
