@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from carp_agent.sidecar import StatusFollower
+from carp_agent.sidecar.client import StatusFollower
 from lab.hosts.namespace import wait_until
 from lab.hosts.pod import FedSidecar, document
 from lab.hosts.sidecar import STEADY, VIP4, VIP6, group, stays, wait_master

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from carp_agent import files, sidecar
+from carp_agent import files
 from carp_agent.apply.document import (
     KeyName,
     Settings,
@@ -27,6 +27,7 @@ from carp_agent.apply.document import (
 from carp_agent.apply.sealed_keys import KeyChain
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
+from carp_agent.sidecar import client as sidecar
 from carp_common.atomic_files import draft_of
 from carp_common.status.sidecar import ConfigStatus
 from carp_common.times import read_time

@@ -21,7 +21,7 @@ from carp_agent.endpoints import handle_request
 from carp_agent.kube import api_probe
 from carp_agent.kube.kubeapi import Server
 from carp_agent.node_checks import step_back
-from carp_agent.sidecar import reload
+from carp_agent.sidecar.client import reload
 from carp_common.logs import Log
 from carp_common.times import write_time
 from lab.kube.sealing import PUBLIC_KEY, write_private_key
@@ -607,7 +607,7 @@ def test_a_roll_call_is_not_answered_for_a_sidecar_that_hangs(world, monkeypatch
         may_respond.wait(DEADLINE_S)
         return reload(path)
 
-    monkeypatch.setattr("carp_agent.sidecar.reload", slow_reload)
+    monkeypatch.setattr("carp_agent.sidecar.client.reload", slow_reload)
     world.api.set_node(group(), rollCall=7)
     assert is_asked.wait(DEADLINE_S)
     world.sidecar.become(state="MASTER", since="2026-03-01T12:05:00Z", reason="nobody-there")

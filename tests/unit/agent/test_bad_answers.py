@@ -5,11 +5,11 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from carp_agent import sidecar
 from carp_agent.apply.document import Settings, render_untrusted
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError, SidecarRefused
 from carp_agent.kube.watcher import Watcher
+from carp_agent.sidecar import client as sidecar
 
 METADATA = {"name": "a", "uid": "uid", "generation": 1, "resourceVersion": "5"}
 EMPTY = {"metadata": METADATA, "items": []}

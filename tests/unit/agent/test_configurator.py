@@ -14,7 +14,7 @@ from carp_agent import files
 from carp_agent.apply.configurator import Configurator
 from carp_agent.apply.document import KeyName, Settings
 from carp_agent.carpnode import CarpNode
-from carp_agent.sidecar import reload
+from carp_agent.sidecar.client import reload
 from lab.kube.sealing import seal_keys, write_private_key
 from unit.agent.fake_api import group
 from unit.agent.fake_sidecar import FakeSidecar
@@ -121,7 +121,7 @@ def test_a_refusal_is_reported_even_if_the_file_cannot_be_restored(
 
 
 def test_a_reload_that_times_out_is_reported_as_a_problem(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("carp_agent.sidecar.reload", partial(reload, timeout_s=0.0))
+    monkeypatch.setattr("carp_agent.sidecar.client.reload", partial(reload, timeout_s=0.0))
     may_answer = threading.Event()
     world.sidecar.do(lambda: may_answer.wait(30))
     outcome = world.configurator.apply(node(group()), world.running)

@@ -5,7 +5,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_agent import pod_hints
+from carp_agent.sidecar import pod_hints
 from lab.hosts.namespace import wait_until
 from unit.agent.fake_sidecar import FakeSidecar
 

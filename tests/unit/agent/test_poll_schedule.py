@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from carp_agent.poll_schedule import PollSchedule, RateLimiter
+from carp_agent.sidecar.poll_schedule import PollSchedule, RateLimiter
 from carp_protocol.election.timing import HANDOVER_LIMIT_S
 
 

@@ -6,11 +6,11 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from carp_agent import sidecar
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import SidecarGone
 from carp_agent.node_checks import local_pods_monitor
 from carp_agent.report import detour_status
+from carp_agent.sidecar import client as sidecar
 from carp_common.detour_view import STATUS_FILE
 
 

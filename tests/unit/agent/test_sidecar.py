@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from carp_agent import sidecar
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
-from carp_agent.sidecar import ControlConnection, StatusFollower
+from carp_agent.sidecar import client as sidecar
+from carp_agent.sidecar.client import ControlConnection, StatusFollower
 from unit.agent.fake_sidecar import FakeSidecar
 from unit.agent.tls_server import DEADLINE_S, wait_for
 
@@ -79,8 +79,8 @@ def test_a_missing_control_socket_raises_sidecar_gone(tmp_path: Path) -> None:
 def test_a_change_is_reported_without_a_periodic_poll(
     fake: FakeSidecar, listener: Listener, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("carp_agent.poll_schedule._POLL_S", 600)
-    monkeypatch.setattr("carp_agent.poll_schedule._LONGEST_POLL_S", 600)
+    monkeypatch.setattr("carp_agent.sidecar.poll_schedule._POLL_S", 600)
+    monkeypatch.setattr("carp_agent.sidecar.poll_schedule._LONGEST_POLL_S", 600)
     listener.start()
     fake.become(state="MASTER")
     wait_for(lambda: listener.states[-1] == "MASTER")

@@ -11,9 +11,9 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from carp_agent.client_lists import ClientLists
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
-from carp_agent.poll_schedule import PollSchedule, RateLimiter
+from carp_agent.sidecar.client_lists import ClientLists
+from carp_agent.sidecar.poll_schedule import PollSchedule, RateLimiter
 from carp_common.control_connection import Connection
 from carp_common.control_requests import (
     HandoverRequest,

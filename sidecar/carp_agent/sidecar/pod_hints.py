@@ -9,7 +9,7 @@ import threading
 from collections.abc import Mapping
 
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
-from carp_agent.sidecar import ControlConnection, send_local_pods
+from carp_agent.sidecar.client import ControlConnection, send_local_pods
 
 _REPEAT_S = 10.0
 """How often unchanged hints are sent again, which shows whether the sidecar has restarted."""
