@@ -22,7 +22,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from carp_agent.carpnode import CarpNode
-from carp_agent.node_checks.backends import Backend
+from carp_agent.view.backends import Backend
 from carp_common.group_entry import GroupEntry
 from carp_common.outdated import DEMOTION
 

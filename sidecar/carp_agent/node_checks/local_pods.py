@@ -20,8 +20,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from typing import NamedTuple
 
 from carp_agent.carpnode import CarpNode
-from carp_agent.node_checks.backends import Backends
 from carp_agent.node_checks.kube_proxy import NodePortLimit
+from carp_agent.view.backends import Backends
 from carp_common.group_entry import EntryCheck, GroupEntry
 from carp_common.outdated import ENDPOINT_CHECK, ENDPOINT_CHECK_PERIOD, SERVICE_CHECK_DEMOTION
 from carp_common.status.fields import PARSE_ERRORS

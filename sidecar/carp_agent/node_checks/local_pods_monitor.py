@@ -10,7 +10,6 @@ from collections.abc import Callable
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks import kube_proxy
-from carp_agent.node_checks.backends import Backends
 from carp_agent.node_checks.local_pods import (
     Address,
     Changes,
@@ -20,7 +19,8 @@ from carp_agent.node_checks.local_pods import (
     pod_checks,
     virtual_ips,
 )
-from carp_agent.view_file import ViewFile
+from carp_agent.view.backends import Backends
+from carp_agent.view.view_file import ViewFile
 from carp_common.kernel.server_sockets import server_sockets
 
 _PERIOD_S = 5.0

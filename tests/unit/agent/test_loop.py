@@ -13,7 +13,7 @@ from carp_agent.apply.configurator import Outcome
 from carp_agent.apply.document import Settings
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError, SidecarGone, SidecarRefused
-from carp_agent.view_file import ViewStatus
+from carp_agent.view.view_file import ViewStatus
 from carp_common.egress_file import EGRESS_FILE
 from carp_common.inbox import Inbox
 from carp_common.outdated import DEMOTION_NAME

@@ -5,9 +5,9 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from carp_agent import view_file
-from carp_agent.node_checks.backends import Backend
-from carp_agent.view_file import ViewStatus
+from carp_agent.view import view_file
+from carp_agent.view.backends import Backend
+from carp_agent.view.view_file import ViewStatus
 from carp_common import egress_file
 from carp_common.detour_view import (
     VIEW_FILE,
@@ -248,7 +248,7 @@ def test_ports_match_by_name_and_protocol_and_invalid_ones_are_left_out(site):
 @pytest.mark.parametrize("limit, needed", [("_MAX_PODS", 1), ("_MAX_ENTRIES", 4)])
 @pytest.mark.parametrize("fits", [True, False])
 def test_a_service_beyond_a_limit_is_skipped_but_does_not_lack_pods(site, monkeypatch, limit, needed, fits):
-    monkeypatch.setattr(f"carp_agent.services.{limit}", needed if fits else needed - 1)
+    monkeypatch.setattr(f"carp_agent.view.services.{limit}", needed if fits else needed - 1)
     ports = [{"name": "http", "port": 80}, {"port": 81}]
     site[SERVICES].bodies = [web(ports=ports, loadBalancerSourceRanges=["10.0.0.0/8"])]
     assert [one.obstacle for one in site.view().frontends] == 2 * [None if fits else SkipReason.TOO_LARGE]

@@ -8,10 +8,10 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from carp_agent import view_file
 from carp_agent.errors import ApiError, ResponseTooLarge
 from carp_agent.kube import list_watch, resource_cache
-from carp_agent.services import frontends, read_service_untrusted, read_slice_untrusted, without_pods
+from carp_agent.view import view_file
+from carp_agent.view.services import frontends, read_service_untrusted, read_slice_untrusted, without_pods
 from carp_common.detour_view import (
     API_SERVICE,
     HEARTBEAT_FILE,

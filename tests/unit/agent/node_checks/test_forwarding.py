@@ -12,10 +12,10 @@ import pytest
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks import forwarding_monitor, kube_proxy
-from carp_agent.node_checks.backends import Backend, backends_of
 from carp_agent.node_checks.forwarding import Facts, GroupForwarding, Route, with_demotions
 from carp_agent.report.reporter import Reporter
-from carp_agent.services import network_problem_untrusted
+from carp_agent.view.backends import Backend, backends_of
+from carp_agent.view.services import network_problem_untrusted
 from carp_common.detour_view import Endpoint, Frontend, Rank
 from carp_detour.kernel import proxy
 from carp_operator.api.names import CORDON_DEMOTION, MAINTENANCE_DEMOTION

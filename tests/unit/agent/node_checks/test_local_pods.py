@@ -10,8 +10,8 @@ import pytest
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks import kube_proxy, local_pods_monitor
-from carp_agent.node_checks.backends import Backend
 from carp_agent.node_checks.local_pods import pod_checks, with_changes
+from carp_agent.view.backends import Backend
 from carp_operator.controller.cache import Kind
 from lab.fakes.service_world import ServiceWorld
 

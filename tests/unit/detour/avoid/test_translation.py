@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_agent.services import frontends, read_service_untrusted, read_slice_untrusted
+from carp_agent.view.services import frontends, read_service_untrusted, read_slice_untrusted
 from carp_common.detour_view import API_SERVICE, View, decode_untrusted, encode, packed
 from carp_detour.avoid.translation import PROXY_LAG_S, Plan, Planner
 from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, Silence

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from carp_agent.services import read_reset_after_untrusted
+from carp_agent.view.services import read_reset_after_untrusted
 from carp_operator.api.names import (
     EXCLUDE_LABEL,
     RESET_AFTER_LABEL,

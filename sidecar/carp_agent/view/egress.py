@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any
 
-from carp_agent.services import Service, Slice
+from carp_agent.view.services import Service, Slice
 from carp_common.detour_view import address_length
 from carp_common.egress import NO_ADDRESS, Egress
 

@@ -21,12 +21,16 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from carp_agent import files
-from carp_agent.egress import egress_entries, group_addresses_untrusted, node_networks_untrusted
-from carp_agent.egress_addresses import store_egress_addresses
 from carp_agent.kube.kubeapi import Connection, Server
 from carp_agent.kube.resource_cache import ResourceCache
-from carp_agent.node_checks.backends import Backend, Backends, backends_of, local_pods_of
-from carp_agent.services import (
+from carp_agent.view.backends import Backend, Backends, backends_of, local_pods_of
+from carp_agent.view.egress import (
+    egress_entries,
+    group_addresses_untrusted,
+    node_networks_untrusted,
+)
+from carp_agent.view.egress_addresses import store_egress_addresses
+from carp_agent.view.services import (
     Address,
     Service,
     Slice,
