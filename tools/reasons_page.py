@@ -6,7 +6,7 @@ import re
 from enum import Enum
 from itertools import pairwise
 
-from carp_common.egress import EgressReason
+from carp_common.documents.egress import EgressReason
 from carp_operator.api import reasons
 from carp_protocol.reason import Reason as TransitionReason
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import quote
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_sidecar import __version__
 from tools.image import ROOT
 from tools.image_root import ImageRoot

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from carp_agent.errors import BadResponse
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 
 PATH = "/apis/kubecarp.io/v1alpha1/carpnodes"
 

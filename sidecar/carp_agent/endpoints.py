@@ -17,7 +17,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from carp_agent import __version__
 from carp_agent.errors import UsageError
 from carp_agent.kube.kubeapi import ApiHealth
-from carp_common.detour_view import SLOTS
+from carp_common.documents.detour_view import SLOTS
 from carp_common.logs import Log
 from carp_common.status.detour import DetourFields
 from carp_common.times import read_time

@@ -6,7 +6,7 @@ dead host, and to renew the leases of its rules.
 
 from collections.abc import Callable, Sequence
 
-from carp_common.detour_view import View
+from carp_common.documents.detour_view import View
 from carp_common.status.detour import DetourFields
 from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.part import Part

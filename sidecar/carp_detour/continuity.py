@@ -8,7 +8,7 @@ import contextlib
 import math
 from collections.abc import Iterable
 
-from carp_common.detour_view import Host, View, packed
+from carp_common.documents.detour_view import Host, View, packed
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.forward.ring_rules import TABLES

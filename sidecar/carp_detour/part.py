@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from carp_common.detour_view import View
+from carp_common.documents.detour_view import View
 from carp_common.status.detour import DetourFields
 from carp_detour.liveness.snapshot import HostSnapshot
 

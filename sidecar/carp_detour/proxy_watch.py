@@ -3,7 +3,7 @@
 import time
 from typing import NamedTuple
 
-from carp_common.detour_view import View
+from carp_common.documents.detour_view import View
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.logs import Log
 from carp_detour.continuity import ProxyAbsence

@@ -4,7 +4,7 @@ A frontend is *stranded* while it has no pod on a host that answers. A reset wou
 nothing, so their connections wait for a silent host for up to ``MAX_STRANDED_S``.
 """
 
-from carp_common.detour_view import FrontendKey, SkipReason, View
+from carp_common.documents.detour_view import FrontendKey, SkipReason, View
 from carp_detour.liveness.snapshot import HostSnapshot
 
 

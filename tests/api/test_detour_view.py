@@ -5,7 +5,7 @@ import math
 
 import pytest
 
-from carp_common.detour_view import VIEW_FILE, Host, decode_untrusted
+from carp_common.documents.detour_view import VIEW_FILE, Host, decode_untrusted
 from carp_operator.api.names import RESET_AFTER_LABEL
 from lab.fakes.endpoint_slices import endpoint, endpoint_slice, publish, service
 from lab.hosts.namespace import wait_until

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from carp_common.egress import GRANT_CONDITION
-from carp_common.egress_file import EGRESS_FILE
+from carp_common.documents.egress import GRANT_CONDITION
+from carp_common.documents.egress_file import EGRESS_FILE
 from carp_operator.api.names import EGRESS_ANNOTATION, EGRESS_CONDITION
 from lab.fakes.endpoint_slices import endpoint, selected_slice
 from lab.hosts.namespace import wait_until

@@ -10,8 +10,8 @@ import time
 from bench.contenders import WIDE
 from bench.detour import node_address, processor_s
 from bench.hosts import missed, show
-from carp_common.detour_view import Endpoint, Frontend, Host, View, packed
-from carp_common.egress import Block, Egress
+from carp_common.documents.detour_view import Endpoint, Frontend, Host, View, packed
+from carp_common.documents.egress import Block, Egress
 from carp_common.kernel.ip_rules import Copier
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.egress import rules

@@ -13,7 +13,7 @@ import statistics
 import time
 from pathlib import Path
 
-from carp_common.detour_view import Host, View
+from carp_common.documents.detour_view import Host, View
 from carp_common.times import read_time
 from lab.hosts.detour import Detour
 from lab.hosts.namespace import become_root

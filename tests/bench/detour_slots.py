@@ -10,7 +10,7 @@ import time
 from ipaddress import ip_address
 
 from bench.hosts import show
-from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
+from carp_common.documents.detour_view import Endpoint, Frontend, Host, Spread, View, packed
 from carp_detour.forward.spreader import Spreader
 from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults
 from lab.hosts.namespace import become_root

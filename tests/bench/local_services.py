@@ -9,7 +9,7 @@ import json
 import socket
 
 from bench.web_sites import Nodes
-from carp_common.control_requests import LocalPodsRequest
+from carp_common.documents.control_requests import LocalPodsRequest
 from lab.hosts.namespace import LabError, wait_until
 from lab.hosts.sidecar import AS_IN_A_POD, KEY, Sidecar, group
 from lab.programs import own_clock

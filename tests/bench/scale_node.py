@@ -20,7 +20,7 @@ from bench.scale_groups import say
 from carp_agent import files
 from carp_agent.errors import SidecarRefused
 from carp_agent.sidecar.client import handover
-from carp_common.detour_view import packed
+from carp_common.documents.detour_view import packed
 from carp_common.kernel import ip_rules, nft_encoding, segments
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.forward import ring_rules

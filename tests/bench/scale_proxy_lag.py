@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from carp_agent import files
-from carp_common.detour_view import VIEW_FILE, decode_untrusted
+from carp_common.documents.detour_view import VIEW_FILE, decode_untrusted
 from carp_detour.avoid.proxy_lag import ProxyLag
 
 STATUS_FILE = "copies.json"

@@ -12,7 +12,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from carp_agent.apply.key_pair import open_untrusted
-from carp_common.sealed_keys import sealing_context
+from carp_common.documents.sealed_keys import sealing_context
 from chart.helm import NAMESPACE
 from chart.installation import GROUP, IN_FORCE_S, NODE, Installation
 from lab.fakes.manifests import carp_group

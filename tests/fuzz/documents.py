@@ -16,7 +16,7 @@ from carp_agent.apply.document import KeyName, Settings, render_untrusted
 from carp_agent.apply.key_pair import open_untrusted
 from carp_agent.carpnode import parse_event_untrusted, parse_list_untrusted
 from carp_agent.errors import BadResponse
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import read_group
 from carp_operator.api.node import read_carp_node, read_node

@@ -2,7 +2,7 @@
 
 import socket
 
-from carp_common.detour_view import Endpoint, Frontend, Rank, Spread, packed
+from carp_common.documents.detour_view import Endpoint, Frontend, Rank, Spread, packed
 from lab.hosts.detour_nodes import ADDRESSES
 
 PODS = {4: packed("10.244.0.2"), 16: packed("fd44::2")}

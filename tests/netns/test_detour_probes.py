@@ -7,8 +7,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_common.departure import DEPARTURE_FILE, REMOVED
-from carp_common.detour_view import VIEW_FILE, Endpoint, Frontend, Host, View
+from carp_common.documents.departure import DEPARTURE_FILE, REMOVED
+from carp_common.documents.detour_view import VIEW_FILE, Endpoint, Frontend, Host, View
 from lab.hosts.detour import Detour
 from lab.hosts.detour_nodes import behind_a_small_mtu
 from lab.hosts.namespace import wait_until

@@ -8,7 +8,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_common.detour_view import Endpoint, Frontend, Host, View, packed
+from carp_common.documents.detour_view import Endpoint, Frontend, Host, View, packed
 from carp_detour.reset.tickles import REFUSED
 from lab.hosts.detour import Detour
 from lab.hosts.detour_nodes import ADDRESSES, WAIT_S, Nodes, ask, is_acknowledged

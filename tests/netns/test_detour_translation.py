@@ -11,7 +11,7 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from carp_common.detour_view import API_SERVICE, PROTOCOLS, Endpoint, Frontend, View
+from carp_common.documents.detour_view import API_SERVICE, PROTOCOLS, Endpoint, Frontend, View
 from carp_common.kernel import conntrack, ip_rules, nft_encoding
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.avoid import translation, translation_rules

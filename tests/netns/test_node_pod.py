@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from carp_common.detour_view import VIEW_FILE
-from carp_common.outdated import DEMOTION
+from carp_common.documents.detour_view import VIEW_FILE
+from carp_common.documents.outdated import DEMOTION
 from carp_common.status.codes import Code
 from carp_common.times import write_time
 from carp_operator.groups.status.node_warnings import warnings_of

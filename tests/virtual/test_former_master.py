@@ -2,7 +2,7 @@
 
 from ipaddress import ip_address
 
-from carp_common.departure import RUNNING
+from carp_common.documents.departure import RUNNING
 from lab.hosts.sidecar import VIP4, group
 
 

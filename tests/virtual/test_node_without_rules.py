@@ -7,7 +7,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_common.egress_file import EGRESS_FILE, EGRESS_TABLE
+from carp_common.documents.egress_file import EGRESS_FILE, EGRESS_TABLE
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter

@@ -6,7 +6,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_common.departure import REPLACED
+from carp_common.documents.departure import REPLACED
 from carp_common.kernel.netlink import HEADER, attributes
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.kernel import Kernel

@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_common.outdated import DEMOTION
+from carp_common.documents.outdated import DEMOTION
 from carp_operator.api.names import CORDON_DEMOTION, MAINTENANCE_DEMOTION
 from lab.hosts.sidecar import group
 from virtual.host import CHECK

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
-from carp_common.egress import GRANT_CONDITION, Grant
+from carp_common.documents.egress import GRANT_CONDITION, Grant
 from carp_operator.api.errors import BadObject
 from carp_operator.api.group import read_addresses
 from carp_operator.api.ignored_annotations import ignored_annotations

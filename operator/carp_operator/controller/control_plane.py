@@ -9,7 +9,7 @@ import socket
 from http import HTTPStatus
 from ipaddress import IPv4Address, IPv6Address
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.api.control_plane import ControlPlane, read_cluster_info
 from carp_operator.api.group import read_addresses
 from carp_operator.kube import paths

@@ -10,7 +10,7 @@ larger block as soon as one is free.
 from collections import defaultdict
 from collections.abc import Container, Hashable, Iterable, Sequence
 
-from carp_common.egress import Block
+from carp_common.documents.egress import Block
 
 
 def _blocks(start: int, count: int, size: int) -> list[tuple[int, int]]:

@@ -3,7 +3,7 @@
 from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from carp_common.egress import EgressReason
+from carp_common.documents.egress import EgressReason
 from carp_common.status.detour_report import DetourReport
 from carp_common.status.egress_report import EgressReport
 from carp_operator.api.group import CarpGroup

@@ -4,7 +4,7 @@ import contextlib
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple
 
-from carp_common.egress import EgressReason, Grant
+from carp_common.documents.egress import EgressReason, Grant
 from carp_operator.api.names import (
     ADDRESSES_ANNOTATION,
     EGRESS_ANNOTATION,

@@ -7,7 +7,7 @@ responded, another node has become master, or the request has expired.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_operator.api.group import HANDOVER_TTL_S, HandoverRequest
 from carp_operator.groups.history import GroupHistory
 from carp_operator.groups.plan.entries import source_address, with_handover

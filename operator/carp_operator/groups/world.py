@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_operator.api.control_plane import ControlPlane
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Interface, Node

@@ -29,7 +29,7 @@ from kubernetes.utils.keepalive import tcp_keepalive_socket_options
 from urllib3.util.ssl_ import create_urllib3_context
 
 import kubernetes
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import FIELD_MANAGER
 from carp_operator.kube.kubeconfig import load_kubeconfig

@@ -12,7 +12,7 @@ from concurrent.futures import Executor, ThreadPoolExecutor
 from functools import partial
 from typing import TypeVar
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.kube.api import PAGE_SIZE, Api, ApiError
 
 _DEADLINE_S = 10.0

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, TypeVar
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_common.times import write_time
 from carp_operator.api.names import LEASE_NAME, MARKS_PODS_ANNOTATION, REFUSED_WRITES_ANNOTATION
 from carp_operator.api.refused_writes import WriteTarget, write_annotation

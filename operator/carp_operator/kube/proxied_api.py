@@ -10,7 +10,7 @@ from kubernetes.dynamic import DynamicClient
 from kubernetes.dynamic.exceptions import DynamicApiError
 from urllib3.connection import HTTPConnection
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.kube.api import Api, ApiError, status_error_untrusted
 
 _LOGIN_TIMEOUT_S = 300.0

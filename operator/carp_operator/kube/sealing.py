@@ -2,7 +2,7 @@
 
 The keys authenticate CARP packets. They travel in the node's CarpNode object, which all nodes may
 read. So they are sealed (encrypted with HPKE, RFC 9180) for the public key that the node's agent
-has reported there. ``carp_common.sealed_keys`` describes the format.
+has reported there. ``carp_common.documents.sealed_keys`` describes the format.
 """
 
 import base64
@@ -13,7 +13,7 @@ import logging
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PublicKey
 from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 
-from carp_common.sealed_keys import sealing_context
+from carp_common.documents.sealed_keys import sealing_context
 from carp_operator.api.node import SealedKeys
 from carp_operator.groups.plan.keys import NodeKeys
 

@@ -18,7 +18,7 @@ from aiohttp import (
 )
 from yarl import URL
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.kube.api import Api, make_tls_context
 from carp_operator.kube.racing_connector import RacingConnector
 

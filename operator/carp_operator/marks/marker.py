@@ -18,7 +18,7 @@ import time
 from collections.abc import AsyncIterator
 from typing import NamedTuple
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.api.group import format_time
 from carp_operator.api.pod import (
     MARK_REASON,

@@ -14,7 +14,7 @@ from typing import Any
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import BadNode
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_protocol.settings.key_case import snake
 
 KeyName = tuple[str, str]

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from carp_agent.apply.document import KeyName
 from carp_agent.carpnode import CarpNode
-from carp_common.sealed_keys import sealing_context
+from carp_common.documents.sealed_keys import sealing_context
 
 
 class KeyChain:

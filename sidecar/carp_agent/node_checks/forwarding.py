@@ -23,8 +23,8 @@ from typing import NamedTuple
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.view.backends import Backend
-from carp_common.group_entry import GroupEntry
-from carp_common.outdated import DEMOTION
+from carp_common.documents.group_entry import GroupEntry
+from carp_common.documents.outdated import DEMOTION
 
 _STAY_DELAY_S = 1.0
 """The debounce time for a backup's new fault or a master's recovery, which move no address."""

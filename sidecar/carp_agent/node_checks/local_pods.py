@@ -22,8 +22,12 @@ from typing import NamedTuple
 from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks.kube_proxy import NodePortLimit
 from carp_agent.view.backends import Backends
-from carp_common.group_entry import EntryCheck, GroupEntry
-from carp_common.outdated import ENDPOINT_CHECK, ENDPOINT_CHECK_PERIOD, SERVICE_CHECK_DEMOTION
+from carp_common.documents.group_entry import EntryCheck, GroupEntry
+from carp_common.documents.outdated import (
+    ENDPOINT_CHECK,
+    ENDPOINT_CHECK_PERIOD,
+    SERVICE_CHECK_DEMOTION,
+)
 from carp_common.status.fields import PARSE_ERRORS
 
 Address = IPv4Address | IPv6Address

@@ -13,7 +13,7 @@ With a spread pool, the period is about a minute on 30 nodes, and 7 minutes on 1
 import random
 from dataclasses import dataclass
 
-from carp_common.large_clusters import SMALL_CLUSTER_NODES
+from carp_common.documents.large_clusters import SMALL_CLUSTER_NODES
 
 _BUDGET_BYTES_PER_S = 25_000
 _SHORTEST_PERIOD_S = 20

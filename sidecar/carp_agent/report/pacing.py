@@ -26,7 +26,7 @@ import math
 import random
 
 from carp_agent.report.status_changes import ChangeKind, Status, classify
-from carp_common.large_clusters import LONGEST_TURN_S, SMALL_CLUSTER_NODES
+from carp_common.documents.large_clusters import LONGEST_TURN_S, SMALL_CLUSTER_NODES
 
 _BUDGET_BYTES_PER_S = 70_000
 """The rate limit for the deferred reports of all nodes together.

@@ -15,7 +15,7 @@ from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sidecar.client_lists import ClientLists
 from carp_agent.sidecar.poll_schedule import PollSchedule, RateLimiter
 from carp_common.control_connection import Connection
-from carp_common.control_requests import (
+from carp_common.documents.control_requests import (
     HandoverRequest,
     LocalPodsRequest,
     OutdatedRequest,

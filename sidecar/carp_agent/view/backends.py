@@ -5,7 +5,7 @@ from collections.abc import Container, Iterable, Mapping
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from carp_common.detour_view import Frontend, Rank
+from carp_common.documents.detour_view import Frontend, Rank
 
 
 class Backend(NamedTuple):

@@ -7,8 +7,8 @@ from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any
 
 from carp_agent.view.services import Service, Slice
-from carp_common.detour_view import address_length
-from carp_common.egress import NO_ADDRESS, Egress
+from carp_common.documents.detour_view import address_length
+from carp_common.documents.egress import NO_ADDRESS, Egress
 
 _EVERYWHERE = "0.0.0.0/0", "::/0"
 

@@ -4,8 +4,8 @@ import contextlib
 from collections.abc import Iterable
 
 from carp_agent import files
-from carp_common import egress_file
-from carp_common.egress import Egress
+from carp_common.documents import egress_file
+from carp_common.documents.egress import Egress
 
 
 def store_egress_addresses(folder: str, entries: Iterable[Egress]) -> None:

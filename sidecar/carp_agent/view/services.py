@@ -16,8 +16,16 @@ from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
-from carp_common.detour_view import PROTOCOLS, Endpoint, Frontend, Host, Rank, SkipReason, Spread
-from carp_common.egress import GRANT_CONDITION, Grant
+from carp_common.documents.detour_view import (
+    PROTOCOLS,
+    Endpoint,
+    Frontend,
+    Host,
+    Rank,
+    SkipReason,
+    Spread,
+)
+from carp_common.documents.egress import GRANT_CONDITION, Grant
 from carp_protocol.settings.durations import parse_limit_s
 
 _ASSIGNED_CONDITION = "kubecarp.io/AddressAssigned"

@@ -1,7 +1,7 @@
 """Writes the view file, from which the detour learns of nodes, Services and endpoints.
 
 The detour has no access to the API server, so the agent watches the cluster for it.
-``carp_common.detour_view`` defines the format. The work runs in separate threads, whose failure
+``carp_common.documents.detour_view`` defines the format. The work runs in separate threads, whose failure
 does not stop the rest of the agent.
 
 While the API server is down, the file stays as it is, just like the rules of kube-proxy. But if
@@ -46,7 +46,7 @@ from carp_agent.view.services import (
     with_hosts,
     without_pods,
 )
-from carp_common.detour_view import (
+from carp_common.documents.detour_view import (
     API_SERVICE,
     HEARTBEAT_FILE,
     HEARTBEAT_S,
@@ -58,7 +58,7 @@ from carp_common.detour_view import (
     encode,
     encode_frontend,
 )
-from carp_common.egress import Egress
+from carp_common.documents.egress import Egress
 from carp_common.logs import Log
 
 # The API path and the label selector of each watch.

@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Callable
 
-from carp_common.detour_view import View
+from carp_common.documents.detour_view import View
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.status.detour import DetourFields

@@ -10,7 +10,7 @@ about once a minute with 1000 Services, and every six minutes with 3000.
 import time
 from ipaddress import ip_address
 
-from carp_common.detour_view import Rank, SkipReason, View
+from carp_common.documents.detour_view import Rank, SkipReason, View
 from carp_common.status.detour import DetourFields
 from carp_detour.avoid.proxy_pods import ProxyReader
 from carp_detour.kernel.access import LINUX, Kernel

@@ -33,7 +33,7 @@ import struct
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 
-from carp_common.detour_view import Frontend, FrontendKey
+from carp_common.documents.detour_view import Frontend, FrontendKey
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities

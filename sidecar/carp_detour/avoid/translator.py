@@ -7,7 +7,7 @@ all hosts answer, the part has no rules in the kernel.
 import contextlib
 import time
 
-from carp_common.detour_view import Frontend, View
+from carp_common.documents.detour_view import Frontend, View
 from carp_common.kernel import conntrack
 from carp_common.kernel.nft_decoding import read_elements
 from carp_common.status.detour import DetourFields

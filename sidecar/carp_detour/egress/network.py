@@ -6,7 +6,7 @@ from collections.abc import Collection, Container, Iterable
 from functools import cache, lru_cache
 from ipaddress import ip_address, ip_network
 
-from carp_common.detour_view import Subnet
+from carp_common.documents.detour_view import Subnet
 from carp_common.kernel.priorities import TICKLE_PRIORITY, TRACKED_PRIORITY
 from carp_common.kernel.routes import next_hop
 from carp_detour.egress import probes

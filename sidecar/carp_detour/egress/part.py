@@ -8,9 +8,9 @@ from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 
-from carp_common.departure import DEPARTURE_FILE
-from carp_common.detour_view import Subnet, View, address_length, packed
-from carp_common.egress import EgressReason
+from carp_common.documents.departure import DEPARTURE_FILE
+from carp_common.documents.detour_view import Subnet, View, address_length, packed
+from carp_common.documents.egress import EgressReason
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.nft_decoding import read_elements
 from carp_common.status.detour import DetourFields

@@ -12,8 +12,8 @@ from itertools import pairwise
 from types import MappingProxyType
 from typing import NamedTuple
 
-from carp_common.detour_view import View, address_length, packed
-from carp_common.egress import Block, Egress, EgressReason
+from carp_common.documents.detour_view import View, address_length, packed
+from carp_common.documents.egress import Block, Egress, EgressReason
 from carp_common.status.egress_report import EgressReport
 
 _network = lru_cache(8192)(ip_network)

@@ -11,7 +11,7 @@ import time
 from ipaddress import ip_address
 from pathlib import Path
 
-from carp_common.detour_view import View, packed
+from carp_common.documents.detour_view import View, packed
 from carp_common.kernel import segments
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.status.detour import DetourFields

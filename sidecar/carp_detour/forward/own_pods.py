@@ -11,7 +11,7 @@ has caught up with a change, and do not masquerade.
 
 from collections.abc import Container, Sequence
 
-from carp_common.detour_view import Frontend, FrontendKey
+from carp_common.documents.detour_view import Frontend, FrontendKey
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities, ttls

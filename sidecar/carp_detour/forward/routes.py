@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from functools import cache, partial
 from typing import NamedTuple
 
-from carp_common.detour_view import PROTOCOLS, FrontendKey, packed
+from carp_common.documents.detour_view import PROTOCOLS, FrontendKey, packed
 from carp_detour.forward.slot_rules import Route
 from carp_detour.forward.slots import SlotAssignment, SpreadCandidates, choose_nodes, weigh_nodes
 from carp_detour.liveness.snapshot import HostSnapshot

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from carp_common.detour_view import Subnet
+from carp_common.documents.detour_view import Subnet
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import ACK, CREATE, DUMP, attribute, attributes, request
 from carp_common.kernel.routes import next_hop

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from ipaddress import ip_address
 from itertools import islice
 
-from carp_common.detour_view import View, packed
+from carp_common.documents.detour_view import View, packed
 from carp_common.kernel.routes import next_hop
 from carp_detour.kernel.uplink import known_neighbors, local_addresses
 from carp_detour.liveness.probe_rules import FOREIGN

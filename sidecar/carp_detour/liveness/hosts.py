@@ -35,7 +35,7 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from carp_common.detour_view import Host, View
+from carp_common.documents.detour_view import Host, View
 from carp_detour.liveness.snapshot import (
     MAX_STRANDED_S,
     HostSnapshot,

@@ -12,7 +12,7 @@ import math
 import time
 from collections.abc import Callable
 
-from carp_common.detour_view import View
+from carp_common.documents.detour_view import View
 from carp_detour.liveness.bystanders import Bystanders
 from carp_detour.liveness.hosts import RESET_AFTER_S, DueProbes, HostMonitor
 from carp_detour.liveness.probe_tracker import RING_PROBE, Probe, ProbeTracker

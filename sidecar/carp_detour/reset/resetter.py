@@ -11,7 +11,7 @@ import math
 import time
 from collections.abc import Iterable
 
-from carp_common.detour_view import View, packed
+from carp_common.documents.detour_view import View, packed
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.status.detour import DetourFields

@@ -18,7 +18,7 @@ the address waits until that is decided.
 import math
 from collections.abc import Mapping, Sequence
 
-from carp_common.detour_view import FrontendKey, View, packed
+from carp_common.documents.detour_view import FrontendKey, View, packed
 from carp_detour.forward.ring import Ring
 from carp_detour.liveness.snapshot import HostSnapshot
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 
-from carp_common import outdated
+from carp_common.documents import outdated
 from carp_protocol.effects import State
 from carp_protocol.election.sync_group import UNABLE_DEMOTION
 from carp_protocol.rank import MAX_DEMOTION

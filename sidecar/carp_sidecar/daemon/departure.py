@@ -8,7 +8,7 @@ this module reads that file.
 import asyncio
 from pathlib import Path
 
-from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
+from carp_common.documents.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
 
 REPORT_LIMIT_S = 6.0
 """How long we wait for the agent's report.

@@ -18,8 +18,8 @@ from collections.abc import Mapping
 from ipaddress import ip_address
 from pathlib import Path
 
-from carp_common import egress_file
 from carp_common.atomic_files import replace_file
+from carp_common.documents import egress_file
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter

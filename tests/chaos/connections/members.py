@@ -9,8 +9,8 @@ from datetime import datetime
 from types import SimpleNamespace
 
 from carp_agent import files
-from carp_common.departure import DEPARTURE_FILE, REPLACED
-from carp_common.egress import Block, Egress
+from carp_common.documents.departure import DEPARTURE_FILE, REPLACED
+from carp_common.documents.egress import Block, Egress
 from chaos.connections.network import ADVERT_INTERFACE, GROUPS, MEMBERS, PORT, TESTED, TWIN, VERSIONS
 from chaos.connections.plan import SETUPS
 from chaos.connections.rules import Move
@@ -35,7 +35,7 @@ class Members:
         self._hook = hook
         # The format of the view belongs to the version of the detour.
         self._views = {
-            name: SimpleNamespace(**runpy.run_path(str(folder / "carp_common/detour_view.py")))
+            name: SimpleNamespace(**runpy.run_path(str(folder / "carp_common/documents/detour_view.py")))
             for name, folder in sources.items()
             if self._setup.policy
         }

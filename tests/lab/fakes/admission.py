@@ -9,7 +9,7 @@ import re
 from datetime import datetime
 from typing import Any
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 
 _TYPES: dict[str, tuple[type, ...]] = {
     "string": (str,),

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 
 
 @dataclass(frozen=True, slots=True)

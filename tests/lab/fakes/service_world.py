@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.api.names import ASSIGNED_CONDITION, LAST_ADDRESSES_ANNOTATION
 from carp_operator.controller.cache import Kind
 from carp_operator.kube.bodies import (

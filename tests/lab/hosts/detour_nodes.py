@@ -13,8 +13,8 @@ import socket
 import threading
 import time
 
-from carp_common.departure import DEPARTURE_FILE
-from carp_common.detour_view import Host, View
+from carp_common.documents.departure import DEPARTURE_FILE
+from carp_common.documents.detour_view import Host, View
 from lab.hosts.detour import SOURCES, Detour, leads_to
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import CALM, VIP4, VIP6, start_cluster, wait_single_master

@@ -9,7 +9,7 @@ import contextlib
 import time
 from typing import NamedTuple
 
-from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
+from carp_common.documents.detour_view import Endpoint, Frontend, Host, Spread, View, packed
 from lab.hosts.detour import SOURCES, Detour, leads_to
 from lab.hosts.detour_nodes import Nodes
 from lab.hosts.namespace import wait_until

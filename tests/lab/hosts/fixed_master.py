@@ -3,7 +3,7 @@
 import contextlib
 import socket
 
-from carp_common.detour_view import Endpoint, Frontend, Host, Spread, View, packed
+from carp_common.documents.detour_view import Endpoint, Frontend, Host, Spread, View, packed
 from lab.hosts.detour_nodes import ADDRESSES, Nodes
 from lab.hosts.namespace import wait_until
 

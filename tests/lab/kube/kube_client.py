@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from lab.hosts.namespace import LabError, wait_until
 
 PATCHES = {

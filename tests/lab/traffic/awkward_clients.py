@@ -10,7 +10,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from carp_common.detour_view import packed
+from carp_common.documents.detour_view import packed
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import segments
 from lab.traffic.connections import SILENCE_S, new_socket

@@ -7,8 +7,8 @@ from carp_agent.kube.kubeapi import ApiHealth
 from carp_agent.view.egress import egress_entries, node_networks_untrusted
 from carp_agent.view.egress_addresses import store_egress_addresses
 from carp_agent.view.services import frontends, read_service_untrusted, read_slice_untrusted, without_pods
-from carp_common import egress_file
-from carp_common.egress import GRANT_CONDITION, Block, Grant
+from carp_common.documents import egress_file
+from carp_common.documents.egress import GRANT_CONDITION, Block, Grant
 from carp_common.logs import Log
 from lab.fakes.endpoint_slices import endpoint, endpoint_slice, selected_slice, service
 

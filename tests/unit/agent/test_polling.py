@@ -11,7 +11,7 @@ from carp_agent.errors import SidecarGone
 from carp_agent.node_checks import local_pods_monitor
 from carp_agent.report import detour_status
 from carp_agent.sidecar import client as sidecar
-from carp_common.detour_view import STATUS_FILE
+from carp_common.documents.detour_view import STATUS_FILE
 
 
 class Control:

@@ -11,7 +11,7 @@ import pytest
 from carp_agent.node_checks import forwarding_kernel
 from carp_agent.node_checks.forwarding import Route
 from carp_agent.report import gateways
-from carp_common.detour_view import packed
+from carp_common.documents.detour_view import packed
 from carp_common.kernel.netlink import ACK, DUMP, attribute, request
 
 RTM_GETROUTE, RTM_GETNEXTHOP = 26, 106

@@ -8,8 +8,8 @@ import pytest
 from carp_agent.view import view_file
 from carp_agent.view.backends import Backend
 from carp_agent.view.view_file import ViewStatus
-from carp_common import egress_file
-from carp_common.detour_view import (
+from carp_common.documents import egress_file
+from carp_common.documents.detour_view import (
     VIEW_FILE,
     Endpoint,
     Frontend,
@@ -21,7 +21,7 @@ from carp_common.detour_view import (
     decode_untrusted,
     packed,
 )
-from carp_common.egress import GRANT_CONDITION, Block, Egress, Grant
+from carp_common.documents.egress import GRANT_CONDITION, Block, Egress, Grant
 from lab.fakes.endpoint_slices import endpoint, endpoint_slice, selected_slice, service
 
 VIP, CLUSTER_IP, POD, OTHER_POD = "192.0.2.1", "10.96.0.9", "10.244.1.1", "10.244.2.1"

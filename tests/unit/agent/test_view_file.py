@@ -12,7 +12,7 @@ from carp_agent.errors import ApiError, ResponseTooLarge
 from carp_agent.kube import list_watch, resource_cache
 from carp_agent.view import view_file
 from carp_agent.view.services import frontends, read_service_untrusted, read_slice_untrusted, without_pods
-from carp_common.detour_view import (
+from carp_common.documents.detour_view import (
     API_SERVICE,
     HEARTBEAT_FILE,
     VIEW_FILE,

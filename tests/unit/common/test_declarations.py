@@ -2,7 +2,7 @@
 
 from typing import get_args, get_type_hints, is_typeddict
 
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_common.status.detour import DetourFields
 from carp_operator.api.node_schema import node_crd
 

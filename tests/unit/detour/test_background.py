@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from carp_common.detour_view import Endpoint, Frontend, View, packed
+from carp_common.documents.detour_view import Endpoint, Frontend, View, packed
 from carp_common.kernel import conntrack
 from carp_common.kernel import nft_encoding as nft
 from carp_common.logs import Log

@@ -5,8 +5,8 @@ from collections import Counter
 
 import pytest
 
-from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED
-from carp_common.detour_view import Endpoint, Frontend, Host, Spread, Subnet, View, packed
+from carp_common.documents.departure import DEPARTURE_FILE, REMOVED, REPLACED
+from carp_common.documents.detour_view import Endpoint, Frontend, Host, Spread, Subnet, View, packed
 from carp_common.kernel import netlink
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from carp_common.detour_view import Host, SkipReason, View
+from carp_common.documents.detour_view import Host, SkipReason, View
 from carp_detour import proxy_watch
 from carp_detour.avoid.proxy_pods import ProxyReader, Search
 from carp_detour.kernel.proxy import ProxyState

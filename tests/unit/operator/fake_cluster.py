@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import redirect_stderr, redirect_stdout
 from typing import Any
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.group import format_time
 from carp_operator.cli.access.cluster import Cluster

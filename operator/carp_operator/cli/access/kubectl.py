@@ -20,7 +20,7 @@ from io import BufferedReader
 from pathlib import Path
 from typing import cast
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.api.errors import OperatorError
 
 _START_TIMEOUT_S = 30.0

@@ -14,7 +14,7 @@ from concurrent.futures import Executor
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from carp_common.slots import slot_of, weighted_owners
+from carp_common.documents.slots import slot_of, weighted_owners
 
 TIMEOUT_S = 2.5
 """The connect timeout, which allows for one retransmission of a lost SYN."""

@@ -7,7 +7,7 @@ import functools
 import math
 from collections.abc import Collection, Iterable, Mapping
 
-from carp_common.large_clusters import SMALL_CLUSTER_NODES
+from carp_common.documents.large_clusters import SMALL_CLUSTER_NODES
 from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import Note

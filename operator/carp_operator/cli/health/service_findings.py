@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from carp_common.egress import EgressReason
+from carp_common.documents.egress import EgressReason
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import (
     ConditionType,

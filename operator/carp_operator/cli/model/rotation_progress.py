@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
 
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_operator.api.node import CarpNode
 from carp_operator.groups.world import key_number
 

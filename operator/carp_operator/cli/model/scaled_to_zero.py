@@ -6,7 +6,7 @@ no workload, or whose workloads the user may not read, is not scaled to zero.
 
 from collections.abc import Collection, Iterable
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_common.status.group_report import MAX_OUTAGES
 from carp_operator.api.outages import read_outages
 from carp_operator.api.reasons import Reason

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from itertools import product
 from typing import NamedTuple
 
-from carp_common.egress import Block, Grant
+from carp_common.documents.egress import Block, Grant
 from carp_common.status.egress_report import EgressReport
 from carp_operator.api.service import Service
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from rich.console import RenderableType
 from rich.text import Text
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.api.conditions import find_condition
 from carp_operator.api.group import read_preferred_nodes
 from carp_operator.api.node import Node

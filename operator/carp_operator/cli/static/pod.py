@@ -7,7 +7,7 @@ chart's pod to Kubernetes.
 
 from dataclasses import dataclass
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_protocol.settings.host_port import parse_host_port
 
 CONFIG_FOLDER = "/etc/kubecarp"

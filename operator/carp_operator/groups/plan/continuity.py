@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping
 from enum import IntEnum
 from types import MappingProxyType
 
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.group_status import FALLBACK_TIER
 from carp_operator.api.node import Interface

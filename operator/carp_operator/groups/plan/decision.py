@@ -8,7 +8,7 @@ members of that version are not chosen anew, so if they fail, further nodes are 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.reasons import Reason
 from carp_operator.groups.plan.continuity import choose_members, substitute_members

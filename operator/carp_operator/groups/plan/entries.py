@@ -12,7 +12,12 @@ from collections.abc import Container, Mapping
 from dataclasses import replace
 from types import MappingProxyType
 
-from carp_common.group_entry import EntryAuthentication, EntryHandover, EntryPeers, GroupEntry
+from carp_common.documents.group_entry import (
+    EntryAuthentication,
+    EntryHandover,
+    EntryPeers,
+    GroupEntry,
+)
 from carp_operator.api.group import CarpGroup, HandoverRequest, format_time, read_addresses
 from carp_operator.api.names import (
     CORDON_DEMOTION,

@@ -16,7 +16,7 @@ import hashlib
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import key_ring_name
 from carp_operator.api.reasons import Reason

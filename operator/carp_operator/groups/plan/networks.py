@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.node import CarpNode, Interface
 from carp_protocol.settings.config import PeerMode

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_operator.api.conditions import Condition, find_condition, storable_text
 from carp_operator.api.outages import Outage
 from carp_operator.api.reasons import ConditionType, Reason

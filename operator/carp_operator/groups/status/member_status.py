@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any
 
-from carp_common.group_entry import GroupEntry
-from carp_common.large_clusters import SMALL_CLUSTER_NODES
+from carp_common.documents.group_entry import GroupEntry
+from carp_common.documents.large_clusters import SMALL_CLUSTER_NODES
 from carp_common.status.group_report import GroupReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.group_status import REPORTED_FIELDS

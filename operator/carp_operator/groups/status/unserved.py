@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from carp_common.group_entry import GroupEntry
+from carp_common.documents.group_entry import GroupEntry
 from carp_common.status.group_report import MAX_OUTAGES, GroupReport
 from carp_operator.api.conditions import Condition
 from carp_operator.api.group import CarpGroup

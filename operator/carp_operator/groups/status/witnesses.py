@@ -16,7 +16,7 @@ operator does not write it, is just one more witness.
 
 from collections.abc import Collection, Container
 
-from carp_common.large_clusters import SMALL_CLUSTER_NODES
+from carp_common.documents.large_clusters import SMALL_CLUSTER_NODES
 from carp_operator.groups.plan.ranks import shuffled
 from carp_operator.groups.world import World
 

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
 
-from carp_common.control_requests import (
+from carp_common.documents.control_requests import (
     HandoverRequest,
     WatchRequest,
 )

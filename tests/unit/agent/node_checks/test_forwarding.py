@@ -16,7 +16,7 @@ from carp_agent.node_checks.forwarding import Facts, GroupForwarding, Route, wit
 from carp_agent.report.reporter import Reporter
 from carp_agent.view.backends import Backend, backends_of
 from carp_agent.view.services import network_problem_untrusted
-from carp_common.detour_view import Endpoint, Frontend, Rank
+from carp_common.documents.detour_view import Endpoint, Frontend, Rank
 from carp_detour.kernel import proxy
 from carp_operator.api.names import CORDON_DEMOTION, MAINTENANCE_DEMOTION
 

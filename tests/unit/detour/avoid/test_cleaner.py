@@ -4,7 +4,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from carp_common.detour_view import Endpoint, Frontend, View, packed
+from carp_common.documents.detour_view import Endpoint, Frontend, View, packed
 from carp_common.kernel import conntrack
 from carp_detour.avoid import translation_rules as rules
 from carp_detour.avoid.cleaner import ConnectionCleaner

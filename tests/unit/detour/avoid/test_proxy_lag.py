@@ -2,7 +2,16 @@
 
 import pytest
 
-from carp_common.detour_view import Endpoint, Frontend, Rank, SkipReason, View, decode_untrusted, encode, packed
+from carp_common.documents.detour_view import (
+    Endpoint,
+    Frontend,
+    Rank,
+    SkipReason,
+    View,
+    decode_untrusted,
+    encode,
+    packed,
+)
 from carp_detour.avoid import proxy_pods
 from carp_detour.avoid.proxy_lag import ProxyLag
 from carp_detour.avoid.proxy_pods import ProxyReader

@@ -8,7 +8,7 @@ from ipaddress import ip_address
 import pytest
 
 from carp_agent.view.services import frontends, read_service_untrusted, read_slice_untrusted
-from carp_common.detour_view import API_SERVICE, View, decode_untrusted, encode, packed
+from carp_common.documents.detour_view import API_SERVICE, View, decode_untrusted, encode, packed
 from carp_detour.avoid.translation import PROXY_LAG_S, Plan, Planner
 from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, Silence
 from lab.fakes.endpoint_slices import endpoint, endpoint_slice, service

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from carp_common.detour_view import Host, View, decode_untrusted, encode, packed
-from carp_common.egress import Block, Egress
+from carp_common.documents.detour_view import Host, View, decode_untrusted, encode, packed
+from carp_common.documents.egress import Block, Egress
 from carp_detour.egress.outdated import Flow, is_outdated
 from carp_detour.egress.plan import Observations, Ports, plan_egress, plan_families, report
 from carp_detour.egress.ports import Peak, Shares, Usage, has_changed, percent_of, wanted_ports

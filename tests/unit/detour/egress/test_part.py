@@ -7,9 +7,9 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED
-from carp_common.detour_view import Frontend, Host, Subnet, View, packed
-from carp_common.egress import Block, Egress
+from carp_common.documents.departure import DEPARTURE_FILE, REMOVED, REPLACED
+from carp_common.documents.detour_view import Frontend, Host, Subnet, View, packed
+from carp_common.documents.egress import Block, Egress
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
 from carp_detour.egress.part import EgressPart

@@ -2,7 +2,7 @@
 
 from ipaddress import ip_address
 
-from carp_common.detour_view import SLOTS, Endpoint, Frontend, Host, Spread, View, packed
+from carp_common.documents.detour_view import SLOTS, Endpoint, Frontend, Host, Spread, View, packed
 from carp_common.kernel import nft_encoding as nft
 from carp_detour.avoid.translation_rules import encode_key
 from carp_detour.forward.spreader import Spreader

@@ -4,8 +4,8 @@ import errno
 
 import pytest
 
-from carp_common.departure import DEPARTURE_FILE, REMOVED, REPLACED
-from carp_common.detour_view import Endpoint, Frontend, Host, Spread, Subnet, View, packed
+from carp_common.documents.departure import DEPARTURE_FILE, REMOVED, REPLACED
+from carp_common.documents.detour_view import Endpoint, Frontend, Host, Spread, Subnet, View, packed
 from carp_common.kernel import nft_encoding as nft
 from carp_detour.forward import ring_rules
 from carp_detour.forward.drainer import Drainer

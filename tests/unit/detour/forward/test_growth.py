@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from carp_common.detour_view import SLOTS, Endpoint, Frontend, Host, Spread, View
+from carp_common.documents.detour_view import SLOTS, Endpoint, Frontend, Host, Spread, View
 from carp_detour.forward import routes, slots
 from carp_detour.forward.spreader import Spreader
 from carp_detour.liveness.snapshot import HostState, HostStatus

@@ -6,7 +6,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_common.detour_view import Endpoint, Host, Rank, SkipReason, packed
+from carp_common.documents.detour_view import Endpoint, Host, Rank, SkipReason, packed
 from carp_common.kernel import conntrack
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft

@@ -1,6 +1,6 @@
 """A network in memory whose hosts answer the probes of one detour."""
 
-from carp_common.detour_view import Endpoint, Frontend, Host, View
+from carp_common.documents.detour_view import Endpoint, Frontend, Host, View
 from carp_detour.liveness.hosts import HostMonitor
 from carp_detour.liveness.snapshot import HostState, Silence
 

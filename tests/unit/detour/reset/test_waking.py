@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from carp_common.detour_view import Host, View, packed
+from carp_common.documents.detour_view import Host, View, packed
 from carp_detour.forward.ring import Ring
 from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, Silence
 from carp_detour.reset.waking import WakePlanner

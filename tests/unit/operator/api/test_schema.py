@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.api import crds
 from carp_operator.api.crds import crds_yaml
 from carp_operator.api.reasons import ConditionType, EventReason, Reason

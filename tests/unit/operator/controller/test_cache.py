@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.groups.world import Changes, KeyRing
 from carp_operator.kube.bodies import ring_body

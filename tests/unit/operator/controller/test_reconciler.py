@@ -11,7 +11,7 @@ from typing import cast
 
 import pytest
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget
 from carp_operator.controller import reconciler as reconciler_module

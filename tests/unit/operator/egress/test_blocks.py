@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from carp_common.egress import Block
+from carp_common.documents.egress import Block
 from carp_operator.egress.blocks import LAYOUT, BlockOwners
 
 V4, V6 = "192.0.2.1", "2001:db8::1"

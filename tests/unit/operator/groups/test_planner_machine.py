@@ -10,7 +10,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.controller.cache import Kind
 from lab.fakes.world import Cluster
 

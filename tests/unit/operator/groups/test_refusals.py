@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.controller.cache import Kind
 from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import Cluster

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from carp_common.json_types import Json
+from carp_common.documents.json_types import Json
 from carp_operator.controller.cache import Kind
 from lab.fakes.prebuilt import prebuilt
 from lab.fakes.world import Cluster

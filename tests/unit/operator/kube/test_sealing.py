@@ -6,7 +6,7 @@ import json
 import pytest
 
 from carp_agent.apply.key_pair import open_untrusted
-from carp_common.sealed_keys import sealing_context
+from carp_common.documents.sealed_keys import sealing_context
 from carp_operator.api.names import key_ring_name
 from carp_operator.api.node import NO_KEYS, SealedKeys
 from carp_operator.controller.cache import Kind

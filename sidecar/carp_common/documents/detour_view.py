@@ -19,7 +19,7 @@ from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, Final, NamedTuple
 
-from carp_common.egress import Egress
+from carp_common.documents.egress import Egress
 
 VIEW_FILE = "view.json"
 STATUS_FILE = "status.json"

@@ -15,7 +15,7 @@ from array import array
 from functools import lru_cache
 from itertools import accumulate, pairwise
 
-from carp_common.detour_view import SLOTS
+from carp_common.documents.detour_view import SLOTS
 
 SEED = 0xCA7B
 """A fixed seed, so that all nodes hash a client to the same slot."""

@@ -8,7 +8,7 @@ import json
 from collections.abc import Iterable
 from ipaddress import ip_address
 
-from carp_common.egress import Egress
+from carp_common.documents.egress import Egress
 
 EGRESS_FILE = "egress.json"
 """It exists only while a node has a block of ports at some address."""
