@@ -8,7 +8,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 from secrets import randbits
 
-from carp_common.frames import AdvertHeader, ReceivedAdvert, decode_frame_untrusted
+from carp_common.kernel.frames import AdvertHeader, ReceivedAdvert, decode_frame_untrusted
 from carp_protocol.effects import State
 from carp_protocol.election.engine import Engine
 from carp_protocol.election.failure_detector import ProbeAnswer

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from carp_common.frames import (
+from carp_common.kernel.frames import (
     AdvertHeader,
     arp_request,
     decode_frame_untrusted,

@@ -7,7 +7,7 @@ from functools import cache
 from ipaddress import ip_address
 from typing import Any, cast
 
-from carp_common.frames import (
+from carp_common.kernel.frames import (
     AdvertHeader,
     ReceivedAdvert,
     arp_request,

@@ -12,7 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from carp_common.frames import gratuitous_arp_reply, gratuitous_arp_request
+from carp_common.kernel.frames import gratuitous_arp_reply, gratuitous_arp_request
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Host, Lab
 from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group, start_cluster, stays, wait_single_master

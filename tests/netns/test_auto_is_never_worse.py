@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from carp_common.frames import arp_request
+from carp_common.kernel.frames import arp_request
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group, hand_over
 from lab.traffic.clients import ROUTER, add_router, who_answers

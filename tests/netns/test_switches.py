@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from carp_common.frames import arp_request
+from carp_common.kernel.frames import arp_request
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab, Port
 from lab.hosts.sidecar import (

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from carp_common import frames
+from carp_common.kernel import frames
 from lab.hosts.hands import Ear, Hands, group, inside, until, with_ears
 from lab.hosts.network import Lab
 

@@ -3,7 +3,7 @@
 from ipaddress import ip_address
 from itertools import groupby, pairwise
 
-from carp_common.frames import (
+from carp_common.kernel.frames import (
     ReceivedAdvert,
     arp_request,
     decode_frame_untrusted,

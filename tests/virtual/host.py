@@ -6,7 +6,7 @@ import os
 from dataclasses import dataclass
 
 from carp_common.documents.departure import DEPARTURE_FILE
-from carp_common.frames import PROTOCOL_CARP
+from carp_common.kernel.frames import PROTOCOL_CARP
 from carp_common.kernel.netlink import split
 from carp_sidecar.daemon.config_file import load
 from carp_sidecar.daemon.daemon import Daemon

@@ -12,7 +12,7 @@ from functools import cache
 
 from pyroute2 import NetlinkError
 
-from carp_common.frames import ALL_NODES_MAC, gratuitous_arp_reply, mac_to_bytes, unsolicited_neighbor_advert
+from carp_common.kernel.frames import ALL_NODES_MAC, gratuitous_arp_reply, mac_to_bytes, unsolicited_neighbor_advert
 from carp_common.kernel.netlink import HEADER, attribute, attributes
 from carp_common.kernel.route_messages import RTA_OIF, RTN_UNICAST, RTPROT_STATIC, Route
 from carp_sidecar.demo.simulated.host import KernelBehaviour as Mood

@@ -3,7 +3,7 @@
 import json
 from dataclasses import replace
 
-from carp_common.frames import GROUP_MAC_IPV4, PROTOCOL_CARP, ipv4_frame
+from carp_common.kernel.frames import GROUP_MAC_IPV4, PROTOCOL_CARP, ipv4_frame
 from carp_protocol.packets.poll import is_poll_untrusted
 from lab.traffic.attacker import sum_of
 from virtual import host as host_module

@@ -7,7 +7,7 @@ import struct
 from collections import deque
 from ipaddress import ip_address
 
-from carp_common.frames import HOP_LIMIT, PROTOCOL_CARP, ipv4_frame, mac_to_bytes
+from carp_common.kernel.frames import HOP_LIMIT, PROTOCOL_CARP, ipv4_frame, mac_to_bytes
 
 BROADCAST = "255.255.255.255"
 FIRST_CLIENT_PORT = 32768

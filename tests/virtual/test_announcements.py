@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_common.frames import arp_request, gratuitous_arp_request
+from carp_common.kernel.frames import arp_request, gratuitous_arp_request
 from lab.hosts.arp_limit import MOST_ARP_FRAMES, busiest_second
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.client import OWN_ADDRESS

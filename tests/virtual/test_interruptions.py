@@ -4,7 +4,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_common.frames import GROUP_MAC_IPV4, GROUP_MAC_IPV6
+from carp_common.kernel.frames import GROUP_MAC_IPV4, GROUP_MAC_IPV6
 from carp_protocol.election.hold import CONTACT_S
 from lab.hosts.sidecar import VIP4, VIP6, group
 from lab.traffic.attacker import refitted

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from carp_common.documents.departure import REMOVED, REPLACED, RUNNING
-from carp_common.frames import gratuitous_arp_request
+from carp_common.kernel.frames import gratuitous_arp_request
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK
 

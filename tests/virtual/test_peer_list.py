@@ -4,7 +4,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_common.frames import PROTOCOL_CARP, ipv4_frame, mac_to_bytes
+from carp_common.kernel.frames import PROTOCOL_CARP, ipv4_frame, mac_to_bytes
 from carp_common.status.notes import has_fault, notes_of
 from carp_sidecar.group.peer_list import PeerListChecker
 from lab.hosts.sidecar import VIP6, group

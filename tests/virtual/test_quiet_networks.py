@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_common.frames import arp_request, neighbor_solicitation
+from carp_common.kernel.frames import arp_request, neighbor_solicitation
 from carp_sidecar.host import contact_probe
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.interruptions import WAITING, resets, run_without_resets, start

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from carp_common.frames import GROUP_MAC_IPV4, PROTOCOL_CARP
+from carp_common.kernel.frames import GROUP_MAC_IPV4, PROTOCOL_CARP
 from carp_protocol.packets.header import checksum
 from carp_protocol.packets.strict import Extension
 from carp_sidecar.group.short_way import ShortWay

@@ -2,7 +2,7 @@
 
 import pytest
 
-from carp_common.frames import ALL_NODES_MAC
+from carp_common.kernel.frames import ALL_NODES_MAC
 from chaos.connections.plan import Step
 from chaos.sweep import groups
 from chaos.sweep.cells import Cell

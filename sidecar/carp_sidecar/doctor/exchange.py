@@ -17,7 +17,7 @@ import sys
 import time
 from typing import Any, Self
 
-from carp_common.frames import (
+from carp_common.kernel.frames import (
     BROADCAST_MAC,
     GROUP_IPV4,
     GROUP_MAC_IPV4,

@@ -6,7 +6,7 @@ The virtual MAC is a MAC that moves from master to master together with the grou
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from carp_common.frames import (
+from carp_common.kernel.frames import (
     AdvertHeader,
     gratuitous_arp_reply,
     gratuitous_arp_request,

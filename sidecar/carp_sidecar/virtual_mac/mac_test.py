@@ -19,7 +19,7 @@ import socket
 from collections.abc import Callable
 from threading import Thread
 
-from carp_common.frames import arp_request, mac_from_bytes
+from carp_common.kernel.frames import arp_request, mac_from_bytes
 from carp_common.kernel.routes import default_gateway
 from carp_sidecar.kernel.socket_options import attach, receive_mac, reply_filter
 from carp_sidecar.packets.probe import Responder

@@ -7,7 +7,7 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Self, TypeVar
 
-from carp_common import frames
+from carp_common.kernel import frames
 from carp_protocol.settings.config import GroupConfig, MacAddress
 from carp_sidecar.kernel import address_plan, macvlan
 from carp_sidecar.kernel.links import Change, ChangeKind, Link

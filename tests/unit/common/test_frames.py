@@ -7,8 +7,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from carp_common import frames
-from carp_common.frames import (
+from carp_common.kernel import frames
+from carp_common.kernel.frames import (
     AdvertHeader,
     ArpReply,
     ArpRequest,

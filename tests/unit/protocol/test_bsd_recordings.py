@@ -8,7 +8,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_common.frames import ArpDefense, decode_frame_untrusted
+from carp_common.kernel.frames import ArpDefense, decode_frame_untrusted
 from carp_protocol.packets.compatible import CompatibleCodec
 from carp_protocol.packets.header import decode_untrusted
 from carp_protocol.packets.messages import Origin

@@ -2,7 +2,7 @@
 
 import contextlib
 
-from carp_common.frames import GROUP_MAC_IPV4
+from carp_common.kernel.frames import GROUP_MAC_IPV4
 from chaos.connections.plan import BLINK_S, BOOT_S, FLAP_UP_S, FLAPS, MANY_FLAPS, NO_ROUTES_S, UNPLUGGED_S
 from chaos.sweep.groups import OUTER
 
