@@ -7,7 +7,7 @@ from typing import NoReturn
 
 import click
 
-from carp_common.output import printable
+from carp_common.runtime.output import printable
 from carp_operator import __version__
 
 _NAMESPACE_FILE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")

@@ -17,7 +17,7 @@ from functools import partial
 
 from prometheus_client import CONTENT_TYPE_LATEST
 
-from carp_common.webserver import HttpResponse, WebServer
+from carp_common.runtime.webserver import HttpResponse, WebServer
 from carp_operator.api.errors import OperatorError
 from carp_protocol.settings.host_port import parse_host_port
 

@@ -6,8 +6,8 @@ The JSON keys are the same as in the other programs of kubecarp.
 import logging
 import sys
 
-from carp_common.logs import BackgroundLogHandler, JsonFormatter
-from carp_common.output import escape_unencodable, printable
+from carp_common.runtime.logs import BackgroundLogHandler, JsonFormatter
+from carp_common.runtime.output import escape_unencodable, printable
 
 _LIBRARY_LEVELS = {
     "kopf": logging.CRITICAL,

@@ -21,7 +21,7 @@ import time
 from dataclasses import dataclass
 from functools import partial
 
-from carp_common.backoff import Backoff
+from carp_common.runtime.backoff import Backoff
 from carp_operator import __version__
 from carp_operator.controller.cache import Cache
 from carp_operator.controller.node_labels import NodeLabels

@@ -10,7 +10,7 @@ from typing import Any
 
 import yaml
 
-from carp_common.user_files import MB, read_text
+from carp_common.runtime.user_files import MB, read_text
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.settings.user_text import MAX_DEPTH, odd_characters
 

@@ -22,7 +22,7 @@ from carp_agent.errors import ApiError
 from carp_agent.kube.api_probe import PROBE_URL
 from carp_agent.kube.kubeapi import Connection
 from carp_common.documents.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 
 _REFUSED = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 """These mean that the DaemonSet is gone, unless this agent was cut off before it was stopped.

@@ -18,10 +18,10 @@ from carp_agent import __version__
 from carp_agent.errors import UsageError
 from carp_agent.kube.kubeapi import ApiHealth
 from carp_common.documents.detour_view import SLOTS
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
+from carp_common.runtime.times import read_time
+from carp_common.runtime.webserver import HttpResponse, listen_when_possible
 from carp_common.status.detour import DetourFields
-from carp_common.times import read_time
-from carp_common.webserver import HttpResponse, listen_when_possible
 from carp_protocol.settings.host_port import parse_host_port
 
 _HUNG_S = 60.0

@@ -8,7 +8,7 @@ import contextlib
 import os
 from pathlib import Path
 
-from carp_common import atomic_files
+from carp_common.runtime import atomic_files
 
 _MAX_BYTES = 8 * 1024 * 1024
 """The most that we read of a file. The sidecar has the same limit for its configuration."""

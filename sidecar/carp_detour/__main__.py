@@ -11,8 +11,8 @@ import signal
 import sys
 from pathlib import Path
 
-from carp_common.logs import LEVELS, Log
-from carp_common.output import printable
+from carp_common.runtime.logs import LEVELS, Log
+from carp_common.runtime.output import printable
 from carp_detour import __version__
 from carp_detour.avoid.proxy_lag import ProxyLag
 from carp_detour.avoid.translator import Translator

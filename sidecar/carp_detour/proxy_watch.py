@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from carp_common.documents.detour_view import View
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 from carp_detour.continuity import ProxyAbsence
 from carp_detour.kernel.proxy import ProxyState, check_proxy
 

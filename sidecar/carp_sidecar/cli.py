@@ -11,7 +11,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from carp_common.output import escape_unencodable, printable
+from carp_common.runtime.output import escape_unencodable, printable
 from carp_protocol.errors import CarpError, ConfigError
 from carp_protocol.settings.config import DEFAULT_CONTROL_SOCKET
 from carp_sidecar import __version__

@@ -18,7 +18,7 @@ from unittest.mock import ANY
 
 import pytest
 
-from carp_common.times import read_time, write_time
+from carp_common.runtime.times import read_time, write_time
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
 from lab.hosts.pod import AGENT

@@ -22,7 +22,7 @@ from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
 from carp_agent.view.services import frontends, read_service_untrusted, read_slice_untrusted
 from carp_agent.view.view_file import ViewFile
 from carp_common.documents.detour_view import VIEW_FILE, encode_frontend
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 from carp_operator.api.pod import Pod, read_endpoints
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.watch import relist

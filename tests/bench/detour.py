@@ -37,7 +37,7 @@ INTERVAL_MS = 100
 DEATHS = 3
 DETOUR = """
 import os, time
-from carp_common.inbox import Inbox
+from carp_common.runtime.inbox import Inbox
 from carp_detour.__main__ import main
 
 def put(*news, put=Inbox.put):

@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 
 from carp_common.documents.detour_view import Host, View
-from carp_common.times import read_time
+from carp_common.runtime.times import read_time
 from lab.hosts.detour import Detour
 from lab.hosts.namespace import become_root
 from lab.hosts.network import Lab

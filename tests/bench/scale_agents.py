@@ -32,7 +32,7 @@ from carp_agent.errors import ApiError
 from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
 from carp_agent.report import reporter
 from carp_agent.view.view_file import ViewFile
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 
 KUBE_PROXY_PORT = 10256
 ORDERS_S = 0.1

@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from carp_common.webserver import HttpResponse, _Handler
+from carp_common.runtime.webserver import HttpResponse, _Handler
 from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.host.state_file import State, StateDir
 from unit.fake_daemon import FakeDaemon, group_status

@@ -10,8 +10,8 @@ import pytest
 
 from carp_common.documents.detour_view import VIEW_FILE
 from carp_common.documents.outdated import DEMOTION
+from carp_common.runtime.times import write_time
 from carp_common.status.codes import Code
-from carp_common.times import write_time
 from carp_operator.groups.status.node_warnings import warnings_of
 from carp_protocol.fitness import Fitness
 from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group

@@ -19,9 +19,9 @@ from carp_agent import agent
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.kube.kubeapi import REQUEST_TIMEOUT_S
-from carp_common import backoff
-from carp_common.inbox import Inbox
-from carp_common.logs import Log
+from carp_common.runtime import backoff
+from carp_common.runtime.inbox import Inbox
+from carp_common.runtime.logs import Log
 from carp_operator.controller.cache import Kind
 from lab.fakes.service_world import ServiceWorld
 

@@ -14,7 +14,7 @@ import contextlib
 import logging
 from random import Random
 
-from carp_common.logs import JsonFormatter
+from carp_common.runtime.logs import JsonFormatter
 from lab.hosts.sidecar import VIP4, group
 from virtual.client import Client
 from virtual.clock import Clock

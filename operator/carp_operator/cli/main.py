@@ -11,7 +11,7 @@ from importlib import import_module
 
 import click
 
-from carp_common.output import escape_unencodable, printable
+from carp_common.runtime.output import escape_unencodable, printable
 from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
 from carp_operator.cli.access.session import FAILED, Session, cluster_options, plain_flags

@@ -9,7 +9,7 @@ from typing import Protocol
 
 import click
 
-from carp_common.output import printable, shell_quote
+from carp_common.runtime.output import printable, shell_quote
 
 _COMMAND = re.compile(r"`(kubectl carp|kubectl(?! carp)) (?!exec`|static-pod|render)([^`]*)`")
 

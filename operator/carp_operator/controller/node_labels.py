@@ -10,7 +10,7 @@ import logging
 import socket
 import time
 
-from carp_common.backoff import Backoff
+from carp_common.runtime.backoff import Backoff
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget, Written
 from carp_operator.controller.cache import Cache, Kind

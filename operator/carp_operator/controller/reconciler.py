@@ -29,9 +29,9 @@ from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
-from carp_common.backoff import Backoff
 from carp_common.documents.group_entry import GroupEntry
 from carp_common.documents.json_types import Json
+from carp_common.runtime.backoff import Backoff
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import NO_KEYS
 from carp_operator.api.reasons import EventReason

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from carp_common.documents.json_types import Json
-from carp_common.times import write_time
+from carp_common.runtime.times import write_time
 from carp_operator.api.names import LEASE_NAME, MARKS_PODS_ANNOTATION, REFUSED_WRITES_ANNOTATION
 from carp_operator.api.refused_writes import WriteTarget, write_annotation
 from carp_operator.kube import paths

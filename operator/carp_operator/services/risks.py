@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
-from carp_common.debouncer import Debouncer
+from carp_common.runtime.debouncer import Debouncer
 from carp_common.status.group_report import GroupReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.service import Service

@@ -28,9 +28,9 @@ from carp_agent.apply.sealed_keys import KeyChain
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sidecar import client as sidecar
-from carp_common.atomic_files import draft_of
+from carp_common.runtime.atomic_files import draft_of
+from carp_common.runtime.times import read_time
 from carp_common.status.sidecar import ConfigStatus
-from carp_common.times import read_time
 from carp_protocol.errors import group_place
 
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from carp_agent.carpnode import CarpNode
+from carp_common.runtime.times import read_time
 from carp_common.status.group_report import GROUP_REPORT
-from carp_common.times import read_time
 
 _MAX_AGE_S = 120.0
 """The age above which a request is refused, for example one made while the agent was down."""

@@ -9,7 +9,7 @@ import math
 
 from carp_agent.apply.configurator import Outcome
 from carp_agent.carpnode import CarpNode
-from carp_common.backoff import Backoff
+from carp_common.runtime.backoff import Backoff
 from carp_common.status.sidecar import ConfigStatus
 
 Version = tuple[str, int]

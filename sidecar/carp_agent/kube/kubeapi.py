@@ -26,8 +26,8 @@ from http.client import (
 from typing import Any, Self
 
 from carp_agent.errors import ApiError, ResponseTooLarge, UsageError
-from carp_common.logs import Log
-from carp_common.user_files import MB, BadFile, read_text
+from carp_common.runtime.logs import Log
+from carp_common.runtime.user_files import MB, BadFile, read_text
 
 REQUEST_TIMEOUT_S = 10.0
 """The timeout for a request and its response. A healthy API server takes milliseconds."""

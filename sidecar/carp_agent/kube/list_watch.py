@@ -11,7 +11,7 @@ from http import HTTPStatus
 
 from carp_agent.errors import ApiError, BadResponse, ResponseTooLarge
 from carp_agent.kube.kubeapi import Connection
-from carp_common.backoff import Backoff
+from carp_common.runtime.backoff import Backoff
 
 WATCH_S = 240
 """The server ends each watch after this time, so a silently broken watch is noticed.

@@ -19,7 +19,7 @@ from carp_agent.carpnode import (
 from carp_agent.errors import ApiError, BadResponse
 from carp_agent.kube.kubeapi import Connection
 from carp_agent.kube.list_watch import WATCH_S, ListWatch
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 
 _HTTP_GONE = 410
 _ACCEPT_ONLY_METADATA = (

@@ -7,7 +7,7 @@ check. The addresses stay, because their clients would fill the table of the nex
 from pathlib import Path
 
 from carp_common.kernel.conntrack_limit import SYSCTLS, ConntrackLimit
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 
 
 class ConntrackTable:

@@ -19,8 +19,8 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from carp_agent.kube.api_probe import PERIOD_S
-from carp_common.debouncer import Debouncer
 from carp_common.documents.outdated import DEMOTION_NAME, SERVICE_CHECKS
+from carp_common.runtime.debouncer import Debouncer
 from carp_common.status.sidecar import GroupStatus
 
 _BACKUP_SILENCE_S = 7.0

@@ -12,7 +12,7 @@ from typing import Any
 
 from carp_agent.errors import BadResponse
 from carp_common.documents.outdated import DEMOTION_NAME
-from carp_common.logged_warnings import WarningStatus
+from carp_common.runtime.logged_warnings import WarningStatus
 from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.node import NODE_STATUS
 from carp_common.status.sidecar import (

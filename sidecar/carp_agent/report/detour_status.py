@@ -15,7 +15,7 @@ from typing import cast
 
 from carp_agent import files
 from carp_common.documents.detour_view import STATUS_FILE, WITHOUT_RULES
-from carp_common.file_changes import changes
+from carp_common.runtime.file_changes import changes
 from carp_common.status.codes import Code
 from carp_common.status.detour import DetourFields
 from carp_common.status.detour_report import DETOUR_REPORT

@@ -27,7 +27,7 @@ from carp_agent.report.gateways import Gateways
 from carp_agent.report.heartbeat import Heartbeat
 from carp_agent.report.pacing import Pacer, round_of_turns_s
 from carp_agent.view.view_file import ViewStatus
-from carp_common.logged_warnings import WarningStatus
+from carp_common.runtime.logged_warnings import WarningStatus
 from carp_common.status.detour import DetourFields
 from carp_common.status.sidecar import ConfigStatus, SidecarStatus
 

@@ -14,7 +14,6 @@ from typing import Any
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sidecar.client_lists import ClientLists
 from carp_agent.sidecar.poll_schedule import PollSchedule, RateLimiter
-from carp_common.control_connection import Connection
 from carp_common.documents.control_requests import (
     HandoverRequest,
     LocalPodsRequest,
@@ -23,6 +22,7 @@ from carp_common.documents.control_requests import (
     StatusRequest,
     WatchRequest,
 )
+from carp_common.runtime.control_connection import Connection
 from carp_common.status.sidecar import ConfigStatus, SidecarStatus
 
 _ANSWER_S = 5.0

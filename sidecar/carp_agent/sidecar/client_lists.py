@@ -7,7 +7,7 @@ if a later status of the sidecar still shows it.
 
 import math
 
-from carp_common.debouncer import Debouncer
+from carp_common.runtime.debouncer import Debouncer
 from carp_common.status.codes import Code
 from carp_common.status.fields import PARSE_ERRORS
 from carp_common.status.group_report import ClientListState

@@ -59,7 +59,7 @@ from carp_common.documents.detour_view import (
     encode_frontend,
 )
 from carp_common.documents.egress import Egress
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 
 # The API path and the label selector of each watch.
 _NODES = "/api/v1/nodes", ""

@@ -9,12 +9,12 @@ import contextlib
 import time
 from ipaddress import ip_address
 
-from carp_common.control_connection import Connection
 from carp_common.documents.control_requests import (
     WakeRequest,
     WakeResult,
 )
 from carp_common.documents.detour_view import View, packed
+from carp_common.runtime.control_connection import Connection
 from carp_common.status.detour import DetourFields
 from carp_detour.forward.drainer import Drainer
 from carp_detour.kernel.access import LINUX, Kernel

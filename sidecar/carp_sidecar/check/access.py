@@ -10,8 +10,8 @@ import os
 import stat
 from pathlib import Path
 
-from carp_common.file_access import closed_to_root, resolution_steps
-from carp_common.output import shell_quote
+from carp_common.runtime.file_access import closed_to_root, resolution_steps
+from carp_common.runtime.output import shell_quote
 from carp_sidecar.runtime.sandbox import Sandbox, folder_around
 
 _ROOT = 0

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from carp_common.output import printable
+from carp_common.runtime.output import printable
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.settings.config import SidecarConfig
 from carp_protocol.settings.notes import setting_notes

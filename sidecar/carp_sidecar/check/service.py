@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from itertools import filterfalse
 from pathlib import Path
 
-from carp_common.output import shell_quote
+from carp_common.runtime.output import shell_quote
 from carp_protocol.errors import Problem
 from carp_protocol.settings.config import DEFAULT_CONTROL_SOCKET, DEFAULT_STATE_DIR, SidecarConfig
 from carp_sidecar.check.access import access_problem, first_hidden_folder, permission_problem

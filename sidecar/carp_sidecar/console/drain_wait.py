@@ -6,10 +6,10 @@ import time
 from argparse import Namespace
 from collections.abc import Callable, Iterator, Mapping
 
-from carp_common.output import printable
+from carp_common.runtime.output import printable
+from carp_common.runtime.times import format_duration
 from carp_common.status.notes import describe_draining, why_not_drain
 from carp_common.status.sidecar import DrainingState, DrainingStatus, GroupStatus
-from carp_common.times import format_duration
 from carp_sidecar.console.client import Client, CommandFailed, groups_of, report_handover
 
 _POLL_S = 0.5

@@ -8,10 +8,10 @@ from argparse import Namespace
 from collections.abc import Sequence
 from pathlib import Path
 
-from carp_common.output import printable, write_document
+from carp_common.runtime.output import printable, write_document
+from carp_common.runtime.user_files import BadFile, read_log
 from carp_common.timeline import Failover, History
 from carp_common.timeline_page import timeline_page
-from carp_common.user_files import BadFile, read_log
 from carp_sidecar.console.client import CommandFailed
 from carp_sidecar.console.tables import format_table
 

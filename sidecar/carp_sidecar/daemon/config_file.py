@@ -15,8 +15,8 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
-from carp_common.output import shell_quote
-from carp_common.user_files import MB, BadFile, read_bytes
+from carp_common.runtime.output import shell_quote
+from carp_common.runtime.user_files import MB, BadFile, read_bytes
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.interop import interop_warnings
 from carp_protocol.settings.agent import AgentConfigResult, read_agent_document

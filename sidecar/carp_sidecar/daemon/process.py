@@ -16,8 +16,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NoReturn
 
-from carp_common.logs import log_event
-from carp_common.output import printable
+from carp_common.runtime.logs import log_event
+from carp_common.runtime.output import printable
 from carp_protocol.errors import CarpError, ConfigError
 from carp_protocol.settings.config import SidecarConfig
 from carp_sidecar.console.control import ControlSocketError

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from carp_common.logs import log_event
+from carp_common.runtime.logs import log_event
 from carp_common.status.sidecar import ConfigStatus
 from carp_protocol.errors import ConfigError
 from carp_protocol.settings.agent import AgentConfigResult

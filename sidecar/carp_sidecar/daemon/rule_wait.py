@@ -18,13 +18,13 @@ from collections.abc import Mapping
 from ipaddress import ip_address
 from pathlib import Path
 
-from carp_common.atomic_files import replace_file
 from carp_common.documents import egress_file
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.nft_decoding import read_elements
 from carp_common.kernel.table_names import RING_TABLE
+from carp_common.runtime.atomic_files import replace_file
 from carp_protocol.effects import State
 from carp_sidecar.daemon import egress_silence
 from carp_sidecar.group.runner import GroupRunner

@@ -4,7 +4,7 @@ import logging
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
-from carp_common.logs import log_event
+from carp_common.runtime.logs import log_event
 from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.device import apply_settings
 from carp_sidecar.group.runner import GroupRunner

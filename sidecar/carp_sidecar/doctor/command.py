@@ -9,7 +9,7 @@ import sys
 from argparse import Namespace
 from ipaddress import IPv4Address, IPv4Network
 
-from carp_common.output import printable
+from carp_common.runtime.output import printable
 from carp_protocol.errors import CarpError
 from carp_sidecar.console.views import vhid_list
 from carp_sidecar.doctor.client_port import check_client_port

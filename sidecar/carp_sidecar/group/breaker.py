@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial, wraps
 from typing import Any, Protocol, TypeVar, cast
 
-from carp_common.backoff import Backoff
+from carp_common.runtime.backoff import Backoff
 
 _log = logging.getLogger("carp_sidecar.breaker")
 

@@ -14,7 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from carp_common.logs import log_event
+from carp_common.runtime.logs import log_event
 from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.breaker import Breaker
 from carp_sidecar.host.host_services import HostServices

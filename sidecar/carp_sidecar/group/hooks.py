@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from carp_common.logs import log_event
+from carp_common.runtime.logs import log_event
 from carp_sidecar.runtime.subprocesses import Outcome, run_program
 
 HOOK_TIMEOUT_S = 30.0

@@ -7,7 +7,7 @@ import errno
 import logging
 from collections.abc import Sequence
 
-from carp_common.logs import log_event
+from carp_common.runtime.logs import log_event
 from carp_sidecar.group.breaker import Breaker
 from carp_sidecar.host.host_services import HostServices
 from carp_sidecar.kernel.route_requests import RoutePlan

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from carp_common.logs import log_event
+from carp_common.runtime.logs import log_event
 from carp_protocol.election.engine import Engine
 from carp_protocol.election.ownership import Ownership
 from carp_protocol.settings.config import GroupConfig

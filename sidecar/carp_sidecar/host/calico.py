@@ -36,7 +36,7 @@ from typing import NamedTuple
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.legacy_iptables import legacy_table
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.logs import log_event
+from carp_common.runtime.logs import log_event
 from carp_protocol.settings.config import GroupConfig, MacAddress
 from carp_sidecar.host.state_file import State, StateStore
 from carp_sidecar.kernel import macvlan

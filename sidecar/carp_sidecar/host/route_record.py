@@ -13,9 +13,9 @@ import struct
 from concurrent.futures import Executor
 from pathlib import Path
 
-from carp_common.atomic_files import replace_file
 from carp_common.kernel.netlink import split
 from carp_common.kernel.rtnetlink import RTM_DELROUTE, RTM_DELRULE
+from carp_common.runtime.atomic_files import replace_file
 from carp_sidecar.kernel import reports
 
 _log = logging.getLogger("carp_sidecar.route_record")

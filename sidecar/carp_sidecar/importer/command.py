@@ -7,7 +7,7 @@ to the one for the BSDs and ucarp.
 import re
 from argparse import Namespace
 
-from carp_common.user_files import MB, BadFile, read_text
+from carp_common.runtime.user_files import MB, BadFile, read_text
 from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.importer.bsd.command import import_bsd
 from carp_sidecar.importer.bsd.formats import recognize

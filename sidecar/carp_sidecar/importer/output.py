@@ -9,8 +9,8 @@ import sys
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
-from carp_common.atomic_files import replace_file
-from carp_common.output import printable, write_document
+from carp_common.runtime.atomic_files import replace_file
+from carp_common.runtime.output import printable, write_document
 from carp_protocol.errors import ConfigError, Problem
 from carp_sidecar.importer.lines import Line
 from carp_sidecar.runtime.sandbox import LIFT_SANDBOX

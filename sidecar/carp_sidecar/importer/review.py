@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from carp_common.output import shell_quote
+from carp_common.runtime.output import shell_quote
 from carp_protocol.errors import ConfigError
 from carp_protocol.packets.auth import STRICT_KEY_LENGTH
 from carp_protocol.settings.config import GroupConfig, Mode

@@ -10,7 +10,7 @@ import math
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 
-from carp_common.logs import log_event
+from carp_common.runtime.logs import log_event
 
 _log = logging.getLogger("carp_sidecar")
 

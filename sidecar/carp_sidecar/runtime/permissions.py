@@ -10,7 +10,7 @@ import os
 import stat
 from pathlib import Path
 
-from carp_common.output import shell_quote
+from carp_common.runtime.output import shell_quote
 from carp_protocol.errors import CarpError
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Self
 
-from carp_common.times import write_time
+from carp_common.runtime.times import write_time
 from carp_sidecar.console.control import ControlSocket
 from unit.agent.tls_server import DEADLINE_S
 from unit.fake_daemon import FakeDaemon, group_status, status_document

@@ -22,8 +22,8 @@ from carp_agent.kube import api_probe
 from carp_agent.kube.kubeapi import Server
 from carp_agent.node_checks import step_back
 from carp_agent.sidecar.client import reload
-from carp_common.logs import Log
-from carp_common.times import write_time
+from carp_common.runtime.logs import Log
+from carp_common.runtime.times import write_time
 from lab.kube.sealing import PUBLIC_KEY, write_private_key
 from unit.agent.fake_api import NODE, TOKEN, FakeApi, group
 from unit.agent.fake_sidecar import FakeSidecar

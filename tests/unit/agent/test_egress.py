@@ -9,7 +9,7 @@ from carp_agent.view.egress_addresses import store_egress_addresses
 from carp_agent.view.services import frontends, read_service_untrusted, read_slice_untrusted, without_pods
 from carp_common.documents import egress_file
 from carp_common.documents.egress import GRANT_CONDITION, Block, Grant
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 from lab.fakes.endpoint_slices import endpoint, endpoint_slice, selected_slice, service
 
 

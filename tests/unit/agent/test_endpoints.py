@@ -14,7 +14,7 @@ from carp_agent import __version__
 from carp_agent.endpoints import Endpoints, Stats, handle_request
 from carp_agent.errors import UsageError
 from carp_agent.kube.kubeapi import ApiHealth
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 from unit.agent.tls_server import DEADLINE_S, wait_for
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from carp_agent.apply.handovers import Handovers
 from carp_agent.carpnode import CarpNode
-from carp_common.times import write_time
+from carp_common.runtime.times import write_time
 from unit.agent.fake_api import group
 
 NOW = 1_800_000_000.0

@@ -16,8 +16,8 @@ from carp_agent.errors import ApiError, SidecarGone, SidecarRefused
 from carp_agent.view.view_file import ViewStatus
 from carp_common.documents.egress_file import EGRESS_FILE
 from carp_common.documents.outdated import DEMOTION_NAME
-from carp_common.inbox import Inbox
-from carp_common.times import write_time
+from carp_common.runtime.inbox import Inbox
+from carp_common.runtime.times import write_time
 from unit.fake_daemon import group_status, status_document
 
 PARTS = {

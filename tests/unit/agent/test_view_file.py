@@ -22,7 +22,7 @@ from carp_common.documents.detour_view import (
     decode_untrusted,
     encode,
 )
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 from carp_detour import loop
 from lab.fakes.endpoint_slices import endpoint, endpoint_slice, service
 from lab.hosts.namespace import wait_until

@@ -8,7 +8,7 @@ import pytest
 from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
 from carp_agent.report.reporter import Reporter
-from carp_common.times import write_time
+from carp_common.runtime.times import write_time
 from carp_operator.api.node import read_carp_node
 from unit.fake_daemon import group_status, status_document
 

@@ -1,6 +1,6 @@
 """The debouncer says when a condition has lasted long enough."""
 
-from carp_common.debouncer import Debouncer
+from carp_common.runtime.debouncer import Debouncer
 
 
 def waiting_since(now):

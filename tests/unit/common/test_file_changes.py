@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from carp_common.atomic_files import replace_file
-from carp_common.file_changes import changes
+from carp_common.runtime.atomic_files import replace_file
+from carp_common.runtime.file_changes import changes
 
 
 @pytest.mark.parametrize("change", [lambda path: replace_file(path, b"new"), Path.unlink], ids=["new", "gone"])

@@ -4,10 +4,10 @@ import threading
 import time
 from pathlib import Path
 
-from carp_common.backoff import Backoff, jittered
-from carp_common.inbox import Inbox, Worker, start_thread
-from carp_common.logs import Log
-from carp_common.times import read_time, write_time
+from carp_common.runtime.backoff import Backoff, jittered
+from carp_common.runtime.inbox import Inbox, Worker, start_thread
+from carp_common.runtime.logs import Log
+from carp_common.runtime.times import read_time, write_time
 from unit.agent.tls_server import DEADLINE_S, wait_for
 
 

@@ -7,12 +7,12 @@ import sys
 
 import pytest
 
-from carp_common.output import shell_quote
+from carp_common.runtime.output import shell_quote
 
 TEXT = "caf\xe9 \u65e5\U0001f511 \x1b[2J\x9b2J\u202e\nnext \udce9"
 SIDECAR = "from carp_sidecar.runtime import logs; logs.configure({!r}, 'info'); logging.info(text)"
 OPERATOR = SIDECAR.replace("carp_sidecar.runtime", "carp_operator")
-AGENT = "from carp_common.logs import Log; Log().info(text)"
+AGENT = "from carp_common.runtime.logs import Log; Log().info(text)"
 
 
 def lines_of(*arguments, encoding):

@@ -7,8 +7,8 @@ import subprocess
 import pytest
 import yaml
 
-from carp_common import user_files
-from carp_common.user_files import MB, BadFile, read_text
+from carp_common.runtime import user_files
+from carp_common.runtime.user_files import MB, BadFile, read_text
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.user_yaml import read_yaml
 from carp_protocol.errors import ConfigError

@@ -9,7 +9,7 @@ import pytest
 from carp_common.documents.detour_view import Endpoint, Frontend, View, packed
 from carp_common.kernel import conntrack
 from carp_common.kernel import nft_encoding as nft
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 from carp_detour import proxy_watch
 from carp_detour.avoid.translator import Translator
 from carp_detour.background import BackgroundParts

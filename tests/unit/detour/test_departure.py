@@ -6,7 +6,7 @@ import pytest
 
 from carp_agent.departure import Departure
 from carp_agent.errors import ApiError
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 from carp_detour.departure import is_replaced
 
 

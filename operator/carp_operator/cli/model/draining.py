@@ -1,6 +1,6 @@
 """Reads the progress of connection draining (``drainFor``) from the report of a node."""
 
-from carp_common.output import shell_quote
+from carp_common.runtime.output import shell_quote
 from carp_common.status.group_report import GroupReport
 from carp_common.status.sidecar import DrainingState
 from carp_operator.api.node import CarpNode

@@ -13,7 +13,7 @@ from contextlib import redirect_stdout
 from functools import partial
 from typing import TypeVar
 
-from carp_common.output import shell_quote
+from carp_common.runtime.output import shell_quote
 from carp_common.status.notes import describe_draining
 from carp_common.status.sidecar import DrainingState, GroupStatus, SidecarStatus
 from carp_operator.api.errors import OperatorError

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import click
 
-from carp_common.output import write_document
+from carp_common.runtime.output import write_document
 from carp_common.status.notes import rule_of
 from carp_operator.api.pool import CarpPool
 from carp_operator.cli.access.session import DONE, Session, cluster_options, output_option

@@ -11,7 +11,7 @@ from dataclasses import replace
 
 import click
 
-from carp_common.output import write_document
+from carp_common.runtime.output import write_document
 from carp_common.timeline import Failover, TimelineEvent, last_failover
 from carp_common.timeline_page import timeline_page
 from carp_operator.api.errors import OperatorError

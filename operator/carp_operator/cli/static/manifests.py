@@ -11,7 +11,7 @@ from typing import Any
 
 import yaml
 
-from carp_common.user_files import UnreadableFile
+from carp_common.runtime.user_files import UnreadableFile
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import CarpGroup, read_group
 from carp_operator.api.group_schema import group_crd

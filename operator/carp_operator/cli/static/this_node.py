@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 from pathlib import Path
 
-from carp_common.file_access import closed_to_root, resolution_steps
 from carp_common.kernel import netlink
 from carp_common.kernel.rtnetlink import RTM_GETADDR, RTM_NEWADDR
-from carp_common.output import shell_quote
+from carp_common.runtime.file_access import closed_to_root, resolution_steps
+from carp_common.runtime.output import shell_quote
 from carp_protocol.settings.config import GroupConfig
 
 # linux/if_addr.h

@@ -9,7 +9,7 @@ server, and none should lose its share of the clients for that. Only ``kubectl c
 
 from collections.abc import Mapping
 
-from carp_common.debouncer import Debouncer
+from carp_common.runtime.debouncer import Debouncer
 from carp_operator.api.node import CarpNode
 
 SILENCE_S = 20.0

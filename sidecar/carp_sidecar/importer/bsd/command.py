@@ -5,7 +5,7 @@ from argparse import Namespace
 from collections.abc import Mapping
 from pathlib import Path, PurePath
 
-from carp_common.output import printable
+from carp_common.runtime.output import printable
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.settings.config import Mode
 from carp_sidecar.importer.bsd.documents import Documents, for_host, for_kubernetes

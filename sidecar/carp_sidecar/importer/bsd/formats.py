@@ -8,7 +8,7 @@ import re
 from collections.abc import Mapping
 from enum import Enum
 
-from carp_common.user_files import MB
+from carp_common.runtime.user_files import MB
 from carp_protocol.settings.user_text import odd_characters
 from carp_sidecar.importer.bsd import shell, ucarp
 from carp_sidecar.importer.bsd.firewall import read_firewall

@@ -15,7 +15,7 @@ import pytest
 from carp_agent.errors import ApiError, ResponseTooLarge, UsageError
 from carp_agent.kube import kubeapi
 from carp_agent.kube.kubeapi import ApiHealth, Connection, Server, _describe_error
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 from lab.kube.pki import Authority
 from unit.agent.tls_server import (
     DEADLINE_S,

@@ -10,7 +10,7 @@ from carp_agent.carpnode import CarpNode
 from carp_agent.kube import list_watch
 from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
 from carp_agent.kube.watcher import Watcher
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 from unit.agent.fake_api import NODE, NODES, TOKEN, FakeApi, group
 from unit.agent.tls_server import wait_for
 

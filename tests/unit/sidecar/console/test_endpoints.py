@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from carp_common import webserver
+from carp_common.runtime import webserver
 from carp_protocol.errors import ConfigError
 from carp_protocol.settings.reader import read_document
 from carp_sidecar.console import endpoints

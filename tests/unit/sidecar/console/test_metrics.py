@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from carp_agent.endpoints import Stats, handle_request
 from carp_agent.kube.kubeapi import ApiHealth
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 from carp_operator.metrics import Metrics as OperatorMetrics
 from carp_sidecar.console.metrics import render
 from carp_sidecar.runtime.measurements import Histogram, Measurements

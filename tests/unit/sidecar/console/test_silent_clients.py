@@ -13,7 +13,7 @@ from unittest.mock import Mock
 import pytest
 
 from carp_agent import endpoints as agent_endpoints
-from carp_common import webserver
+from carp_common.runtime import webserver
 from carp_operator import endpoints as operator_endpoints
 from carp_sidecar.console import endpoints as sidecar_endpoints
 from released.ports import reserved_port

@@ -14,7 +14,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from carp_common.user_files import MB
+from carp_common.runtime.user_files import MB
 from carp_operator.groups.plan.ranks import rank_members
 from carp_protocol.errors import ConfigError
 from carp_protocol.packets.auth import CompatibleDigest

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from carp_common.logs import BackgroundLogHandler, log_event
+from carp_common.runtime.logs import BackgroundLogHandler, log_event
 from carp_sidecar.runtime import logs
 from carp_sidecar.runtime.logs import RejectedPackets, configure, iso_time, log_change
 from unit.fake_daemon import transition

@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from carp_common.output import shell_quote
+from carp_common.runtime.output import shell_quote
 from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.settings.user_text import to_text, wide_encoding
 

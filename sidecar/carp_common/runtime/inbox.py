@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from carp_common.logs import Log
+from carp_common.runtime.logs import Log
 
 
 class Inbox:

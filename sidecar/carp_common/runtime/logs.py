@@ -9,9 +9,9 @@ import threading
 from queue import Empty, Full, Queue
 from typing import Any, TextIO
 
-from carp_common.logged_warnings import LoggedWarnings
-from carp_common.output import json_text
-from carp_common.times import write_time
+from carp_common.runtime.logged_warnings import LoggedWarnings
+from carp_common.runtime.output import json_text
+from carp_common.runtime.times import write_time
 
 LEVELS = {
     "debug": logging.DEBUG,

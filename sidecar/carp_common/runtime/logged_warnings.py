@@ -12,7 +12,7 @@ import logging
 import re
 from typing import Any, TypedDict
 
-from carp_common.times import write_time
+from carp_common.runtime.times import write_time
 
 _MAX_WARNINGS = 8
 _REPEAT_S = 600.0

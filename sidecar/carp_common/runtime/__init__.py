@@ -1,0 +1,1 @@
+"""What a process needs around its work: logs, files, threads, timestamps and endpoints."""
