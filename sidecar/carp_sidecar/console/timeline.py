@@ -10,8 +10,8 @@ from pathlib import Path
 
 from carp_common.runtime.output import printable, write_document
 from carp_common.runtime.user_files import BadFile, read_log
-from carp_common.timeline import Failover, History
-from carp_common.timeline_page import timeline_page
+from carp_common.timeline.events import Failover, History
+from carp_common.timeline.page import timeline_page
 from carp_sidecar.console.client import CommandFailed
 from carp_sidecar.console.tables import format_table
 

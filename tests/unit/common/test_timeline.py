@@ -9,8 +9,8 @@ import logging
 import time
 from typing import Any
 
-from carp_common.timeline import last_failover
-from carp_common.timeline_page import timeline_page
+from carp_common.timeline.events import last_failover
+from carp_common.timeline.page import timeline_page
 from carp_sidecar.runtime import logs as daemon_logs
 
 

@@ -1,6 +1,6 @@
 """``kubectl carp timeline``: shows what happened in the last failover of a group.
 
-This module fetches the logs of the members, and ``carp_common.timeline`` reconstructs the failover
+This module fetches the logs of the members, and ``carp_common.timeline.events`` reconstructs the failover
 from them.
 
 The timeline includes the Events about pods that the operator has marked.
@@ -12,8 +12,8 @@ from dataclasses import replace
 import click
 
 from carp_common.runtime.output import write_document
-from carp_common.timeline import Failover, TimelineEvent, last_failover
-from carp_common.timeline_page import timeline_page
+from carp_common.timeline.events import Failover, TimelineEvent, last_failover
+from carp_common.timeline.page import timeline_page
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.group import parse_time
 from carp_operator.cli.access.cluster import Cluster

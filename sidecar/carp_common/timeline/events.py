@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from carp_common.log_lines import record_in, source_of
+from carp_common.timeline.log_lines import record_in, source_of
 
 # A failover's timeline starts _BEFORE_S before the last advert of the old master, and ends _AFTER_S
 # after the takeover.

@@ -5,7 +5,7 @@ The page is a single file without scripts. It is readable in light mode, in dark
 
 from html import escape
 
-from carp_common.timeline import Failover
+from carp_common.timeline.events import Failover
 
 _PAGE = """\
 <!doctype html>

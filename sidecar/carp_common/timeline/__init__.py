@@ -1,0 +1,1 @@
+"""Reconstructs a failover from logs, and renders it. Read ``events.py`` first."""
