@@ -5,7 +5,7 @@ import errno
 import pytest
 
 from carp_protocol.election.failure_detector import FailureDetector
-from carp_sidecar.clients.master import Master
+from carp_sidecar.clients.phases.master import Master
 from carp_sidecar.runtime.rush import LONGEST_RUSH_S, Rush
 from lab.hosts.sidecar import VIP4, group
 from lab.sampling import in_ci

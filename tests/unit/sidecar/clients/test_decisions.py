@@ -8,12 +8,12 @@ import pytest
 from carp_protocol.election.hold import Turnout
 from carp_protocol.settings.config import Authentication
 from carp_sidecar.clients.group import NO_PASSWORD
-from carp_sidecar.clients.new_master import NewMaster
-from carp_sidecar.clients.roll_call import RollCall
+from carp_sidecar.clients.phases.new_master import NewMaster
+from carp_sidecar.clients.phases.partition import RollCall
+from carp_sidecar.clients.phases.waker import Waker
 from carp_sidecar.clients.stream import Kind, Message
 from carp_sidecar.clients.table import CLOSED, OUTGOING, UNKNOWN, home_at
 from carp_sidecar.clients.upstream import Upstream
-from carp_sidecar.clients.waker import Waker
 from unit.sidecar.clients.fake_members import (
     CONFIG,
     LOCAL6,
