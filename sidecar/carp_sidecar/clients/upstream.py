@@ -3,11 +3,11 @@
 from collections.abc import Callable, Sequence
 
 from carp_common.status.sidecar import MASTER_WITHOUT_ADDRESS
-from carp_sidecar.clients.connection import REPLY_S
-from carp_sidecar.clients.follower import Subscription
 from carp_sidecar.clients.member import Member, Role
-from carp_sidecar.clients.stream import Kind, Message
 from carp_sidecar.clients.table import Record, home_at
+from carp_sidecar.clients.transport.connection import REPLY_S
+from carp_sidecar.clients.transport.follower import Subscription
+from carp_sidecar.clients.transport.stream import Kind, Message
 
 NO_MASTER = "no master is known"
 

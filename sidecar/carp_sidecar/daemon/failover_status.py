@@ -12,7 +12,7 @@ from typing import NamedTuple
 from carp_common.status.sidecar import PRIMARY_CHECK, BackupFault, FailoverStatus, GroupStatus
 from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import GroupConfig, Mode
-from carp_sidecar.clients.audience import Backups, Subscriber
+from carp_sidecar.clients.transport.audience import Backups, Subscriber
 from carp_sidecar.daemon.client_roles import BackupRank
 from carp_sidecar.group.backup_poll import SETTLE_S, BackupPoll, PolledBackup
 

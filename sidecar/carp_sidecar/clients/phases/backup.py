@@ -5,9 +5,9 @@ from collections.abc import Collection
 
 from carp_sidecar.clients.member import SERVING_INTERVAL_S, Member, Role, pause
 from carp_sidecar.clients.phases.leftovers import Leftovers
-from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.table import AWAY, OUTGOING, UNKNOWN, home_at
 from carp_sidecar.clients.tasks import in_batches, select, take_turn
+from carp_sidecar.clients.transport.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.upstream import Upstream
 
 _LAST_RANK = b"\xff" * 11

@@ -3,12 +3,12 @@
 import asyncio
 from collections.abc import Collection, Sequence
 
-from carp_sidecar.clients.audience import Subscriber
 from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.phases.leftovers import Leftovers
-from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN, Record, home_at, server_of
 from carp_sidecar.clients.tasks import in_batches, select
+from carp_sidecar.clients.transport.audience import Subscriber
+from carp_sidecar.clients.transport.stream import MAX_RECORDS, Kind, Message
 
 SUCCESSOR_TIMEOUT_S = 2.0
 """How long a former master waits for the ``ASK`` message of its successor."""

@@ -9,12 +9,10 @@ import asyncio
 from collections.abc import Collection, Sequence
 
 from carp_protocol.election.hold import Turnout
-from carp_sidecar.clients.audience import Subscriber
 from carp_sidecar.clients.member import GATHER_S, Member
 from carp_sidecar.clients.phases.new_master import NewMaster
 from carp_sidecar.clients.phases.partition import RollCall
 from carp_sidecar.clients.phases.waker import Waker
-from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.table import (
     AWAY,
     CLOSED,
@@ -27,6 +25,8 @@ from carp_sidecar.clients.table import (
     server_of,
 )
 from carp_sidecar.clients.tasks import in_batches, select
+from carp_sidecar.clients.transport.audience import Subscriber
+from carp_sidecar.clients.transport.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.upstream import Upstream
 
 NO_BACKUP = "no backup has the list; if a backup is running, its status says why"

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from carp_sidecar.clients.member import SERVING_INTERVAL_S, Member
 from carp_sidecar.clients.phases.partition import RollCall
 from carp_sidecar.clients.phases.waker import Waker
-from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.table import CLOSED, Record, client_of, home_at
 from carp_sidecar.clients.tasks import in_batches, select, take_turn
+from carp_sidecar.clients.transport.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.upstream import Upstream
 
 _SHORTEST_WAIT_S = 0.01

@@ -25,9 +25,9 @@ from itertools import count
 
 from carp_protocol.election.hold import CONTACT_S, MAX_HOLD_S, Turnout
 from carp_sidecar.clients.member import Member, pause
-from carp_sidecar.clients.stream import MAX_RECORDS
 from carp_sidecar.clients.table import Record, client_of, home_at
 from carp_sidecar.clients.tasks import in_batches
+from carp_sidecar.clients.transport.stream import MAX_RECORDS
 
 _SAMPLE_SIZE = 64
 _MAX_REACHABLE = 1024

@@ -11,9 +11,9 @@ from collections.abc import Sequence
 
 from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.phases.partition import RollCall
-from carp_sidecar.clients.stream import MAX_RECORDS
 from carp_sidecar.clients.table import CLOSED, MASTER, NOWHERE, Record, client_of, is_ipv4
 from carp_sidecar.clients.tasks import in_batches
+from carp_sidecar.clients.transport.stream import MAX_RECORDS
 
 _ROUNDS = (
     (False, 0.2),

@@ -11,8 +11,8 @@ from carp_sidecar.clients.group import NO_PASSWORD
 from carp_sidecar.clients.phases.new_master import NewMaster
 from carp_sidecar.clients.phases.partition import RollCall
 from carp_sidecar.clients.phases.waker import Waker
-from carp_sidecar.clients.stream import Kind, Message
 from carp_sidecar.clients.table import CLOSED, OUTGOING, UNKNOWN, home_at
+from carp_sidecar.clients.transport.stream import Kind, Message
 from carp_sidecar.clients.upstream import Upstream
 from unit.sidecar.clients.fake_members import (
     CONFIG,

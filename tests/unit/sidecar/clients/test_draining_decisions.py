@@ -20,8 +20,8 @@ from carp_sidecar.clients.draining.prober import Probe
 from carp_sidecar.clients.draining.rules import MAX_FORMER_MASTERS
 from carp_sidecar.clients.draining.state import Passed, Served, Tracked
 from carp_sidecar.clients.draining.timing import REPEAT_S
-from carp_sidecar.clients.stream import Kind, Message
 from carp_sidecar.clients.table import CLOSED, client_of, server_of
+from carp_sidecar.clients.transport.stream import Kind, Message
 from unit.sidecar.clients.fake_members import (
     CONFIG,
     LOCAL6,

@@ -7,8 +7,8 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from noise.connection import NoiseConnection
 
-from carp_sidecar.clients.noise import Session, derive_psk
-from carp_sidecar.clients.stream import BadStream
+from carp_sidecar.clients.transport.noise import Session, derive_psk
+from carp_sidecar.clients.transport.stream import BadStream
 from fuzz.clients import PROLOGUE, PSK, sessions_after
 
 

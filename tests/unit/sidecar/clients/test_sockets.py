@@ -8,8 +8,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from carp_sidecar.clients import follower, sockets
-from carp_sidecar.clients.follower import Endpoint, Follower
+from carp_sidecar.clients import sockets
+from carp_sidecar.clients.transport import follower
+from carp_sidecar.clients.transport.follower import Endpoint, Follower
 
 
 @pytest.mark.parametrize("first", ["10.0.0.1", "2001:db8::1"])

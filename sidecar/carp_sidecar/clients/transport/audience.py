@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
 
-from carp_sidecar.clients.connection import Channel
-from carp_sidecar.clients.stream import MAX_RECORDS, Kind, Message, encode
 from carp_sidecar.clients.table import OUTGOING, Record, Table
 from carp_sidecar.clients.tasks import Tasks, in_batches
+from carp_sidecar.clients.transport.connection import Channel
+from carp_sidecar.clients.transport.stream import MAX_RECORDS, Kind, Message, encode
 
 _MAX_COPIES = 2
 """How many backups get a copy of the list.

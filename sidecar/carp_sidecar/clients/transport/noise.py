@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from carp_sidecar.clients.stream import BadStream
+from carp_sidecar.clients.transport.stream import BadStream
 
 _PROTOCOL_NAME = b"Noise_NNpsk0_25519_ChaChaPoly_SHA256"
 _KEY_SIZE = 32

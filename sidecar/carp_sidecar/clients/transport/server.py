@@ -16,9 +16,9 @@ from functools import partial
 from typing import Protocol
 
 from carp_common.runtime.logs import log_event
-from carp_sidecar.clients.connection import BROKEN, Channel, Connection
-from carp_sidecar.clients.stream import BadStream, Header, Kind, Message, encode_refusal
 from carp_sidecar.clients.tasks import Tasks, take_handshake_turn
+from carp_sidecar.clients.transport.connection import BROKEN, Channel, Connection
+from carp_sidecar.clients.transport.stream import BadStream, Header, Kind, Message, encode_refusal
 
 _log = logging.getLogger("carp_sidecar.clients")
 

@@ -13,9 +13,9 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from carp_common.runtime.backoff import Backoff
-from carp_sidecar.clients.connection import BROKEN, Channel, Connection
-from carp_sidecar.clients.stream import BadStream, Kind, Message
 from carp_sidecar.clients.tasks import Tasks, take_handshake_turn, take_turn
+from carp_sidecar.clients.transport.connection import BROKEN, Channel, Connection
+from carp_sidecar.clients.transport.stream import BadStream, Kind, Message
 
 _CONNECT_S = 3.0
 _PROBE_S = 0.5

@@ -15,13 +15,13 @@ from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from carp_sidecar.clients import stream
-from carp_sidecar.clients.stream import BadStream, Header, Kind, Message
 from carp_sidecar.clients.table import Record
 from carp_sidecar.clients.tasks import Tasks, in_batches, take_handshake_turn
+from carp_sidecar.clients.transport import stream
+from carp_sidecar.clients.transport.stream import BadStream, Header, Kind, Message
 
 if TYPE_CHECKING:
-    from carp_sidecar.clients.noise import Session
+    from carp_sidecar.clients.transport.noise import Session
 
 BROKEN = (OSError, EOFError, BadStream)
 """The exceptions that mean that a connection has failed. A timeout is an OSError too."""
@@ -48,7 +48,7 @@ def load_cryptography() -> str:
     This blocks for tens of milliseconds, so call it before any group runs.
     """
     try:
-        from carp_sidecar.clients import noise
+        from carp_sidecar.clients.transport import noise
 
         noise.self_test()
     except (KeyboardInterrupt, SystemExit):
@@ -226,7 +226,7 @@ class Channel:
     @cached_property
     def _session(self) -> "Session":
         # The daemon has to start without the library too. See ``load_cryptography``.
-        from carp_sidecar.clients import noise
+        from carp_sidecar.clients.transport import noise
 
         prologue = stream.prologue(self.connection.nonces, self.number, self._vhid)
         is_backup = not self.connection.is_master

@@ -1,0 +1,1 @@
+"""Carries the client list from a master to its backups, over encrypted TCP connections."""
