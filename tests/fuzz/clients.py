@@ -5,9 +5,9 @@ import socket
 import struct
 
 from carp_common.kernel import netlink
-from carp_sidecar.clients.reports import parse_reports_untrusted
+from carp_sidecar.clients.kernel.reports import parse_reports_untrusted
+from carp_sidecar.clients.kernel.tickles import encode_tickle
 from carp_sidecar.clients.table import AWAY, CLOSED, MASTER
-from carp_sidecar.clients.tickles import encode_tickle
 from carp_sidecar.clients.transport import stream
 from carp_sidecar.clients.transport.noise import Session
 from carp_sidecar.clients.transport.stream import BadStream, Kind, Message

@@ -15,7 +15,7 @@ from carp_common.kernel import route_messages as rt
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.routes import policy_rules
 from carp_common.kernel.rtnetlink import RTM_DELROUTE, RTM_NEWROUTE
-from carp_sidecar.clients import sockets
+from carp_sidecar.clients.kernel import sockets
 from carp_sidecar.clients.member import GATHER_S, Inspector
 from carp_sidecar.clients.table import (
     MAX_CONNECTIONS,

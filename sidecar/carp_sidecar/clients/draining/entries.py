@@ -16,9 +16,9 @@ from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.table_names import RING_TABLE
-from carp_sidecar.clients import sockets
 from carp_sidecar.clients.draining import stale
 from carp_sidecar.clients.inspector import key_of
+from carp_sidecar.clients.kernel import sockets
 from carp_sidecar.clients.table import MAX_CONNECTIONS, server_of
 
 _BATCH_SIZE = 4096

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from carp_sidecar.clients import sockets
+from carp_sidecar.clients.kernel import sockets
 from carp_sidecar.clients.transport import follower
 from carp_sidecar.clients.transport.follower import Endpoint, Follower
 

@@ -23,7 +23,7 @@ from carp_common.kernel.socket_buffers import enlarge_buffers
 from carp_common.kernel.table_names import RING_TABLE
 from carp_common.runtime.logs import log_event
 from carp_protocol.rate_limit import TokenBucket
-from carp_sidecar.clients.rules import REPORTED_BYTES, Rules
+from carp_sidecar.clients.kernel.rules import REPORTED_BYTES, Rules
 from carp_sidecar.clients.table import CLOSED, OUTGOING
 from carp_sidecar.clients.tasks import Tasks
 
