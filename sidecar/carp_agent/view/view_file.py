@@ -1,8 +1,8 @@
 """Writes the view file, from which the detour learns of nodes, Services and endpoints.
 
 The detour has no access to the API server, so the agent watches the cluster for it.
-``carp_common.documents.detour_view`` defines the format. The work runs in separate threads, whose failure
-does not stop the rest of the agent.
+``carp_common.documents.detour_view`` defines the format. The work runs in separate threads, whose
+failure does not stop the rest of the agent.
 
 While the API server is down, the file stays as it is, just like the rules of kube-proxy. But if
 only the agent cannot read the objects, for example for lack of permission, the file lists no pods.

@@ -179,7 +179,8 @@ def _silent_agent_findings(
     elif Doubt.MISSED_HEARTBEAT in doubts:
         doubt = Doubt.MISSED_HEARTBEAT
         fault = "its agent does not reach the API server, so its report may be outdated"
-        # After an outage, the overdue heartbeats of a large cluster wait (``carp_agent.report.pacing``).
+        # After an outage, the overdue heartbeats of a large cluster wait
+        # (``carp_agent.report.pacing``).
         if node_count > SMALL_CLUSTER_NODES:
             remedy += ". If the API server has just returned, the agent may be waiting for its turn"
     else:

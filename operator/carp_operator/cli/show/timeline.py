@@ -1,7 +1,7 @@
 """``kubectl carp timeline``: shows what happened in the last failover of a group.
 
-This module fetches the logs of the members, and ``carp_common.timeline.events`` reconstructs the failover
-from them.
+This module fetches the logs of the members, and ``carp_common.timeline.events`` reconstructs the
+failover from them.
 
 The timeline includes the Events about pods that the operator has marked.
 """
