@@ -45,8 +45,8 @@ def open_session(
     tls = make_tls_context(configuration)
 
     def read_ca() -> None:
-        if configuration.ssl_ca_cert or configuration.ca_cert_data:
-            tls.load_verify_locations(configuration.ssl_ca_cert, cadata=configuration.ca_cert_data)
+        if configuration.ssl_ca_cert:
+            tls.load_verify_locations(configuration.ssl_ca_cert)
 
     read_ca()
     if configuration.cert_file:
@@ -55,11 +55,9 @@ def open_session(
     async def send(request: ClientRequest, handler: ClientHandlerType) -> ClientResponse:
         if requesting:
             requesting(request.url)
-        # Tokens expire, so each request fetches the current one.
-        credentials = configuration.get_api_key_with_prefix("BearerToken", alias="authorization")
-        if credentials:
+        if credentials := configuration.authorization():
             request.headers["Authorization"] = credentials
-        request.server_hostname = configuration.tls_server_name or None
+        request.server_hostname = configuration.tls_server_name
         try:
             response = await handler(request)
         except ClientConnectorCertificateError:
@@ -78,9 +76,9 @@ def open_session(
         return response
 
     connector = RacingConnector(
-        limit=0, ssl=tls, socket_factory=partial(_make_socket, configuration.socket_options or ())
+        limit=0, ssl=tls, socket_factory=partial(_make_socket, api.socket_options)
     )
-    return ClientSession(connector=connector, proxy=api.proxy, middlewares=[send])
+    return ClientSession(connector=connector, proxy=configuration.proxy, middlewares=[send])
 
 
 def _make_socket(options: Iterable[tuple[int, int, int]], address: AddrInfoType) -> socket.socket:
