@@ -2,6 +2,8 @@
 
 import logging
 import os
+import sys
+from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
 
@@ -116,10 +118,12 @@ def run(
     from carp_operator import logs, program
     from carp_operator.api.errors import OperatorError
     from carp_operator.kube.api import Api
+    from carp_operator.settings import Settings
 
     first, last = _parse_range(vhid_range)
+    _check_import(program.LEADER_MODULE)
     logs.configure(log_format, log_level)
-    settings = program.Settings(
+    settings = Settings(
         namespace=namespace,
         first_vhid=first,
         last_vhid=last,
@@ -132,11 +136,40 @@ def run(
     )
     with asyncio.Runner() as runner:
         try:
-            code = runner.run(program.run(settings, Api(kubeconfig, quick=True)))
+            api = Api(kubeconfig, quick=True)
+            _hide_kubernetes_package()
+            code = runner.run(program.run(settings, api))
         except OperatorError as error:
             raise click.ClickException(printable(error)) from error
         # Closing the runner would wait for a request that hangs in one of its threads.
         _exit_now(code)
+
+
+def _check_import(module: str) -> None:
+    """Raise if a module cannot be imported, without keeping it in memory. Call before any thread.
+
+    A new replica usually waits for the Lease, and counts as ready meanwhile. With a broken image, a
+    rollout would otherwise succeed, and stop the last operator that works.
+    """
+    child = os.fork()
+    if child == 0:
+        code = 1
+        try:
+            _hide_kubernetes_package()
+            import_module(module)
+            code = 0
+        finally:
+            os._exit(code)
+    if os.waitpid(child, 0)[1]:
+        import_module(module)  # This raises the error of the child.
+
+
+def _hide_kubernetes_package() -> None:
+    """Make ``import kubernetes`` fail, unless the package is in use already.
+
+    kopf imports it if it is installed, for features that we do not use. That would cost 18 MB.
+    """
+    sys.modules.setdefault("kubernetes", None)  # type: ignore[arg-type]
 
 
 def _exit_now(code: int) -> NoReturn:

@@ -66,11 +66,8 @@ class _SpecialServices(NamedTuple):
 
 
 @contextlib.asynccontextmanager
-async def marking(api: Api, metrics: Metrics, *, enabled: bool) -> AsyncIterator[None]:
-    """Mark pods in the background while the block runs. Unless ``enabled``, do nothing."""
-    if not enabled:
-        yield
-        return
+async def marking(api: Api, metrics: Metrics) -> AsyncIterator[None]:
+    """Mark pods in the background while the block runs."""
     task = asyncio.create_task(_mark_forever(api, metrics))
     try:
         yield

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from lab.hosts.namespace import LabError, wait_until
+from lab.kube.control_plane import PORT as API_PORT
 from lab.kube.control_plane import ControlPlane
 from lab.kube.kube_client import Json
 
@@ -28,10 +29,27 @@ READY_S = 60.0
 STOP_S = 20.0
 
 
+def in_pod(plane: ControlPlane) -> list[str]:
+    """Return a ``program`` that needs no kubeconfig, because it has a ServiceAccount with all rights."""
+    binding = {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "ClusterRoleBinding",
+        "metadata": {"name": "operator-in-a-pod"},
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"kind": "ServiceAccount", "name": "default", "namespace": NAMESPACE}],
+    }
+    plane.api.create(binding)
+    credentials = plane.credentials(plane.directory / "pod", "default", NAMESPACE)
+    folder = "/run/secrets/kubernetes.io"
+    mount = f'mount -t tmpfs none /run && mkdir -p {folder} && ln -s "$0" {folder}/serviceaccount && exec "$@"'
+    variables = ["KUBERNETES_SERVICE_HOST=127.0.0.1", f"KUBERNETES_SERVICE_PORT={API_PORT}"]
+    return ["unshare", "--mount", "sh", "-c", mount, str(credentials), "env", *variables, *PROGRAM]
+
+
 class Operator:
     """One ``carp-operator run`` in the network namespace of the control plane."""
 
-    def __init__(self, plane: ControlPlane, kubeconfig: Path, directory: Path, *, port: int = PORT) -> None:
+    def __init__(self, plane: ControlPlane, kubeconfig: Path | None, directory: Path, *, port: int = PORT) -> None:
         self._plane = plane
         self._kubeconfig = kubeconfig
         self._port = port
@@ -47,7 +65,8 @@ class Operator:
         environment: Mapping[str, str] | None = None,
     ) -> Self:
         """Start it; with ``wait``, until it acts."""
-        argv = [*program, "--kubeconfig", str(self._kubeconfig), "--namespace", NAMESPACE, "--log-format", "json"]
+        login = ["--kubeconfig", str(self._kubeconfig)] if self._kubeconfig else []
+        argv = [*program, *login, "--namespace", NAMESPACE, "--log-format", "json"]
         argv += ["--metrics-address", f"127.0.0.1:{self._port}", *arguments]
         self.forget()
         self._process = self._plane.namespace.start(argv, self.log_path, ENVIRONMENT | dict(environment or {}))

@@ -13,12 +13,13 @@ from typing import Any, cast
 
 import pytest
 
-from carp_operator import program
+from carp_operator import program, term
 from carp_operator.controller.cache import Cache, Kind
 from carp_operator.controller.watch import WatchError
 from carp_operator.kube import lease as lease_module
 from carp_operator.kube.api import Api, ApiError, Json, Listing
 from carp_operator.metrics import Metrics
+from carp_operator.settings import Settings
 
 DEADLINE_S = 30.0
 ENOUGH = 4
@@ -84,7 +85,8 @@ class Watches:
 @pytest.fixture
 def api(monkeypatch: pytest.MonkeyPatch) -> HalfApi:
     Watches.begun = asyncio.Queue()
-    monkeypatch.setattr(program, "Watches", Watches)
+    monkeypatch.setattr(term, "Watches", Watches)
+    monkeypatch.setattr(term, "_RELIST_PAUSE_S", 0.01)
     monkeypatch.setattr(program, "_RETRY_S", (0.01, 0.01))
     monkeypatch.setattr(lease_module, "RENEW_S", 0.02)
     monkeypatch.setattr(lease_module, "DURATION_S", 600)
@@ -94,7 +96,7 @@ def api(monkeypatch: pytest.MonkeyPatch) -> HalfApi:
 @pytest.fixture
 async def leader(api: HalfApi) -> program._Leader:
     """It has the lease."""
-    found = program._Leader(program.Settings(namespace="kubecarp", services=False), cast("Api", api), Metrics())
+    found = program._Leader(Settings(namespace="kubecarp", services=False), cast("Api", api), Metrics())
     assert found.lease
     assert found.readiness_error(), "not ready before it has asked for the lease"
     await found.lease.acquire()
@@ -128,6 +130,19 @@ async def test_a_ready_replica_stays_ready_while_it_begins_to_lead(leader, monke
     working.cancel()
 
 
+async def test_a_new_leader_renews_the_lease_and_is_alive_while_it_imports_kopf(api, leader, monkeypatch):
+    api.lists = True
+    has_imported = threading.Event()
+    monkeypatch.setattr(program, "import_module", lambda _name: has_imported.wait(DEADLINE_S))
+    leading = asyncio.create_task(leader.lead())
+    assert await asyncio.to_thread(api.renewed.wait, DEADLINE_S)
+    assert (leader.liveness_error(), Watches.begun.empty()) == ("", True)
+    has_imported.set()
+    await begun()
+    leading.cancel()
+    await asyncio.wait([leading])
+
+
 @pytest.mark.usefixtures("leading")
 async def test_a_leader_keeps_the_lease_and_is_not_ready_until_the_first_lists_arrive(
     api: HalfApi, leader: program._Leader, monkeypatch: pytest.MonkeyPatch
@@ -140,7 +155,7 @@ async def test_a_leader_keeps_the_lease_and_is_not_ready_until_the_first_lists_a
     await begun()
     assert leader.readiness_error() == leader.liveness_error() == ""
     assert leader.world() is not None
-    monkeypatch.setattr(program, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 1000))
+    monkeypatch.setattr(term, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 1000))
     assert "the loop hangs" in leader.liveness_error()
 
 

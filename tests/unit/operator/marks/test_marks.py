@@ -348,7 +348,7 @@ async def test_two_false_alarms_in_a_row_leave_each_client_its_last_pod(monkeypa
     )
     monkeypatch.setattr(marker, "QuorumWatch", watch)
     monkeypatch.setattr(marker, "open_async_api", contextlib.nullcontext)
-    async with marker.marking(api, Metrics(), enabled=True):
+    async with marker.marking(api, Metrics()):
         await run_ready_tasks()
         _, notify = watch.call_args.args
         for host in "cd":
@@ -359,11 +359,3 @@ async def test_two_false_alarms_in_a_row_leave_each_client_its_last_pod(monkeypa
                 await run_ready_tasks()
     assert api.listed == {"c", "d"}
     assert api.marked == marked
-
-
-def test_disabled_marking_starts_no_task():
-    async def tasks():
-        async with marker.marking(None, Metrics(), enabled=False):
-            return len(asyncio.all_tasks())
-
-    assert asyncio.run(tasks()) == 1
