@@ -27,7 +27,7 @@ endif
 .PHONY: cluster cluster-down cluster-shell cluster-kill cluster-boot
 .PHONY: test-upstream acceptance coverage fuzz mutate chaos kubernetes release deb rpm pictures lock
 .PHONY: bench bench-clients bench-overload bench-interruptions bench-routers bench-goals bench-cluster bench-cni bench-api bench-apply
-.PHONY: bench-scale bench-simulation bench-hosts bench-detour bench-costs bench-micro soak programs cluster-programs
+.PHONY: bench-scale bench-simulation bench-hosts bench-detour bench-costs bench-programs bench-micro soak programs cluster-programs
 
 help:
 	@echo "kubecarp: virtual IP addresses that survive the death of their host"
@@ -215,6 +215,10 @@ bench-detour: $(VENV)/.all programs ## the detour with 1000 Services and 10 000 
 bench-costs: $(VENV)/.all programs cluster-programs ## what idling and traffic cost, beside the last release and peers (an hour)
 	@$(PROVIDE)
 	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.load $(ARGS)
+
+bench-programs: $(VENV)/.all programs ## the start of the plugin and the size of idle operators, beside the last release (two minutes)
+	@$(PROVIDE)
+	@PYTHONPATH=operator:sidecar:tests $(PY) -m bench.programs
 
 bench-micro: $(VENV)/.all ## the packet path and the engine alone (seconds)
 	@PYTHONPATH=sidecar:tests $(PY) -m bench.micro

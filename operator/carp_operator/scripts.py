@@ -4,8 +4,12 @@ Their dependencies are optional extras. If one is missing, the command prints ho
 instead of a traceback.
 """
 
+import gc
 import sys
 from importlib import import_module
+
+_PLUGIN_GC_THRESHOLD = 200_000
+"""How many new objects start a garbage collection in the plugin. The default is at most 2000."""
 
 
 def carp_operator() -> object:
@@ -15,7 +19,12 @@ def carp_operator() -> object:
 
 def kubectl_carp() -> object:
     """Run ``kubectl-carp``, which kubectl starts for ``kubectl carp``."""
-    return _run("carp_operator.cli.main", "kubectl")
+    # Imports make no garbage, and most commands end soon after them.
+    gc.set_threshold(_PLUGIN_GC_THRESHOLD)
+    try:
+        return _run("carp_operator.cli.main", "kubectl")
+    finally:
+        gc.freeze()  # Otherwise Python would examine all objects when it exits.
 
 
 def kubectl_complete_carp() -> object:
