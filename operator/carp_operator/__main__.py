@@ -2,7 +2,6 @@
 
 import logging
 import os
-import sys
 from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
@@ -136,9 +135,7 @@ def run(
     )
     with asyncio.Runner() as runner:
         try:
-            api = Api(kubeconfig, quick=True)
-            _hide_kubernetes_package()
-            code = runner.run(program.run(settings, api))
+            code = runner.run(program.run(settings, Api(kubeconfig, quick=True)))
         except OperatorError as error:
             raise click.ClickException(printable(error)) from error
         # Closing the runner would wait for a request that hangs in one of its threads.
@@ -155,21 +152,12 @@ def _check_import(module: str) -> None:
     if child == 0:
         code = 1
         try:
-            _hide_kubernetes_package()
             import_module(module)
             code = 0
         finally:
             os._exit(code)
     if os.waitpid(child, 0)[1]:
         import_module(module)  # This raises the error of the child.
-
-
-def _hide_kubernetes_package() -> None:
-    """Make ``import kubernetes`` fail, unless the package is in use already.
-
-    kopf imports it if it is installed, for features that we do not use. That would cost 18 MB.
-    """
-    sys.modules.setdefault("kubernetes", None)  # type: ignore[arg-type]
 
 
 def _exit_now(code: int) -> NoReturn:

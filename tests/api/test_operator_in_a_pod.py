@@ -10,10 +10,9 @@ from lab.kube.operator_process import NAMESPACE, SOURCES, Operator, in_pod
 pytestmark = pytest.mark.needs("netns", "kubernetes")
 
 
-def libraries(operator):
-    """Return which of aiohttp and ``kubernetes`` are loaded. The latter is known by its dependency pydantic."""
-    mapped = Path(f"/proc/{operator.pid}/maps").read_text()
-    return {name for name in ("aiohttp", "pydantic_core") if f"/{name}/" in mapped}
+def has_kopf(operator):
+    """Return whether kopf is loaded, which is known by the compiled parts of aiohttp."""
+    return "/aiohttp/" in Path(f"/proc/{operator.pid}/maps").read_text()
 
 
 @pytest.fixture
@@ -27,17 +26,17 @@ def replicas(control_plane):
         one.log_path.unlink(missing_ok=True)
 
 
-def test_a_replica_loads_kopf_only_when_it_leads_and_never_the_kubernetes_package(control_plane, replicas):
+def test_a_replica_loads_kopf_only_when_it_leads(control_plane, replicas):
     program = in_pod(control_plane)
     leader, standby = replicas
     leader.start(program=program)
     standby.start(program=program, wait=False)
     wait_until(lambda: "standby" in standby.log(), 60, "the second replica waits")
     assert (standby.get("/readyz"), standby.figures()["carp_operator_leader"]) == ("ok\n", 0)
-    assert (libraries(leader), libraries(standby)) == ({"aiohttp"}, set())
+    assert (has_kopf(leader), has_kopf(standby)) == (True, False)
     assert leader.stop() == 0
     standby.wait_acting()
-    assert libraries(standby) == {"aiohttp"}
+    assert has_kopf(standby)
     assert standby.stop() == 0
 
 

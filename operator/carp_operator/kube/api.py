@@ -1,7 +1,7 @@
 """The client for the Kubernetes API server, which the operator and ``kubectl carp`` share.
 
-``Api`` sends its requests with urllib3. It takes URL paths (see ``paths.py``) and exchanges objects
-as plain dicts. Every failure is an ``ApiError``.
+``Api`` wraps the dynamic client of the ``kubernetes`` package. It takes URL paths (see
+``paths.py``) and exchanges objects as plain dicts. Every failure is an ``ApiError``.
 
 All requests block. In a coroutine, call them in a worker thread, or use ``async_api.py``.
 """
@@ -19,35 +19,41 @@ from dataclasses import dataclass, field
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from typing import Any
-from urllib.parse import urlencode
 
 import urllib3
+from kubernetes.client import ApiClient, Configuration
+from kubernetes.config.config_exception import ConfigException
+from kubernetes.dynamic import DynamicClient
+from kubernetes.dynamic.exceptions import DynamicApiError
+from kubernetes.utils.keepalive import tcp_keepalive_socket_options
 from urllib3.util.ssl_ import create_urllib3_context
 
+import kubernetes
 from carp_common.documents.json_types import Json
-from carp_operator import __version__
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import FIELD_MANAGER
-from carp_operator.kube.configuration import Configuration, load_service_account
+from carp_operator.kube.kubeconfig import load_kubeconfig
 from carp_protocol.errors import ConfigError
 
 _TIMEOUT_S = (5.0, 30.0)
 """The connect timeout and the read timeout of an ordinary request."""
 _TEXT_TIMEOUT_S = 5.0
 """Both timeouts for a log, which the API server fetches from a node that may be down."""
-_KEEPALIVE_S = 5
-"""The interval of TCP keepalive, which detects after 10 to 15 s that the server has vanished.
+SOCKET_OPTIONS = tcp_keepalive_socket_options(idle=5, interval=5, count=2)
+"""TCP keepalive, which detects after 10 to 15 s that the server has vanished.
 
 A client sends nothing during a watch, so without keepalive the kernel would never notice.
 """
-_QUICK_KEEPALIVE_S = 1
-"""The same for a client inside the cluster, which detects a dead server after 3 s.
+# On Linux, a request that is not acknowledged gets a similar timeout.
+if hasattr(socket, "TCP_USER_TIMEOUT"):
+    SOCKET_OPTIONS.append((socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 10_000))
+_QUICK_SOCKET_OPTIONS = tcp_keepalive_socket_options(idle=1, interval=1, count=2)
+"""TCP keepalive for a client inside the cluster, which detects a dead server after 3 s.
 
 That is safe, because the kernel of a server answers keepalives at once, however busy the server is.
 """
-_UNACKNOWLEDGED_MS = 10_000
-"""On Linux, a request that is not acknowledged gets a similar timeout."""
-_QUICK_UNACKNOWLEDGED_MS = 3000
+if hasattr(socket, "TCP_USER_TIMEOUT"):
+    _QUICK_SOCKET_OPTIONS.append((socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 3000))
 _QUICK_CONNECT_TIMEOUTS_S = (0.5, 0.5, 1.0, 1.0)
 """The timeouts of the short connection attempts that come before the usual one.
 
@@ -63,8 +69,8 @@ kubectl tries ten times, usually a second apart.
 """
 _DEADLINE_CONNECT_S = 2.0
 """The connect timeout of a client with a deadline."""
-_POOL_SIZE = 32
-"""How many connections a client can reuse. Its requests come in bursts."""
+_DEADLINE_POOL_SIZE = 32
+"""How many connections a client with a deadline can reuse. Its requests come in bursts."""
 _MAX_RETRY_AFTER_S = 60
 """A longer ``Retry-After`` is shortened to this."""
 _CLOCK_TOLERANCE_S = 5.0
@@ -149,19 +155,6 @@ class Listing:
     """Identifies the next page. It is empty before the first page and after the last."""
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
-    """One HTTP request, without the credentials."""
-
-    method: str
-    path: str
-    query: Mapping[str, str]
-    headers: Mapping[str, str]
-    body: str | None
-    timeout_s: tuple[float, float]
-    """The connect timeout and the read timeout."""
-
-
 class Api:
     """A connection to the API server, with the credentials of one user.
 
@@ -170,37 +163,36 @@ class Api:
     network.
     """
 
-    _program = FIELD_MANAGER
-    """The name in ``User-Agent``. It is also the field manager of a write that names none."""
-
     def __init__(self, kubeconfig: str | None = None, *, quick: bool = False) -> None:
+        configuration = Configuration()
         try:
-            self.configuration = self._configure(kubeconfig)
+            self._configure(configuration, kubeconfig)
         except (ConfigError, OSError) as error:
             message = f"no cluster to talk to: {error}; set KUBECONFIG, or run inside a pod"
             raise ApiError(0, "NoConfiguration", message) from error
-        self.socket_options = (
-            _socket_options(_QUICK_KEEPALIVE_S, _QUICK_UNACKNOWLEDGED_MS)
-            if quick
-            else _socket_options(_KEEPALIVE_S, _UNACKNOWLEDGED_MS)
-        )
+        configuration.retries = False
+        configuration.socket_options = _QUICK_SOCKET_OPTIONS if quick else SOCKET_OPTIONS
+        self.configuration = configuration
         self._early_timeouts_s = _QUICK_CONNECT_TIMEOUTS_S if quick else ()
         self._timeout_s = _TIMEOUT_S
         self._retries = True
-        self._pools = self._make_pools()
-        self.server = self.configuration.host
+        self._client = self._make_client()
+        proxy = self._pools.proxy
+        self.proxy = str(proxy) if proxy else None
+        self.server: str = configuration.host
         self.ahead_s = 0.0
         """How far the clock of the API server was ahead of ours at its last response."""
         self.certified_hosts: tuple[str, ...] = ()
         """The addresses and DNS names in the server's certificate at the last handshake."""
 
-    def _configure(self, kubeconfig: str | None) -> Configuration:
+    def _configure(self, configuration: Configuration, kubeconfig: str | None) -> None:
         """Use the named kubeconfig, else the pod's ServiceAccount, else the default kubeconfig."""
-        if kubeconfig is None and (in_pod := load_service_account()):
-            return in_pod
-        from carp_operator.kube.kubeconfig import load_kubeconfig
-
-        return load_kubeconfig(kubeconfig)
+        if kubeconfig is None:
+            with contextlib.suppress(ConfigException):
+                load_in_cluster = kubernetes.config.load_incluster_config
+                load_in_cluster(client_configuration=configuration)  # type: ignore[no-untyped-call]
+                return
+        load_kubeconfig(kubeconfig, configuration)
 
     def with_limits(self, *, deadline_s: float, retries: bool) -> "Api":
         """Return a client for the same server and user, with a connection pool of its own.
@@ -215,30 +207,27 @@ class Api:
     def _limit(self, deadline_s: float, *, retries: bool) -> None:
         self._timeout_s = (_DEADLINE_CONNECT_S, deadline_s)
         self._retries = retries
-        self._pools = self._make_pools()
+        self._client = self._make_client()
+        self._pools.connection_pool_kw["maxsize"] = _DEADLINE_POOL_SIZE
 
     def drop_connections(self) -> None:
         """Make later requests use new connections. Running requests are not disturbed."""
         self._pools.clear()
 
-    def _make_pools(self) -> urllib3.PoolManager:
+    @property
+    def _pools(self) -> urllib3.PoolManager:
+        pools: urllib3.PoolManager = self._client.client.rest_client.pool_manager
+        return pools
+
+    def _make_client(self) -> DynamicClient:
         configuration = self.configuration
         try:
-            pools = _pool_manager(
-                configuration.proxy,
-                cert_reqs=ssl.CERT_REQUIRED if configuration.verify_ssl else ssl.CERT_NONE,
-                ca_certs=configuration.ssl_ca_cert,
-                cert_file=configuration.cert_file,
-                key_file=configuration.key_file,
-                server_hostname=configuration.tls_server_name,
-                socket_options=self.socket_options,
-                maxsize=_POOL_SIZE,
-                retries=False,
-            )
+            client = ApiClient(configuration)
         except (ImportError, ValueError, urllib3.exceptions.HTTPError) as error:
             # The ImportError comes from a SOCKS proxy, which needs another package.
             message = f"the proxy {configuration.proxy} cannot be used: {error}"
             raise ApiError(0, "NoConfiguration", message) from error
+        pools = client.rest_client.pool_manager
         https_pool = _custom_pool_class(
             pools.pool_classes_by_scheme["https"],
             configuration,
@@ -246,7 +235,7 @@ class Api:
             self._early_timeouts_s,
         )
         pools.pool_classes_by_scheme = pools.pool_classes_by_scheme | {"https": https_pool}
-        return pools
+        return DynamicClient(client, discoverer=_no_discovery)  # type: ignore[no-untyped-call]
 
     def _note_certificate(self, certificate: Mapping[str, Any]) -> None:
         names = certificate.get("subjectAltName", ())
@@ -409,10 +398,10 @@ class Api:
 
         ``kind`` chooses the content type of ``body``, such as ``merge`` or ``json patch``.
         """
-        encode = _as_yaml if kind == "apply" else json.dumps
-        headers = {"Accept": "application/json", "Content-Type": _CONTENT_TYPES[kind]}
-        content = None if body is None else encode(body)
-        data = self._send(Request(method, path, query or {}, headers, content, self._timeout_s))
+        content = _as_yaml(body) if kind == "apply" else body
+        data = self._send(
+            method, path, query or {}, body=content, content_type=_CONTENT_TYPES[kind]
+        )
         try:
             response = json.loads(data)
         except (ValueError, RecursionError):
@@ -428,7 +417,11 @@ class Api:
         timeout_s = timeout_s or _TEXT_TIMEOUT_S
         try:
             response = self._send(
-                Request("GET", path, query, {"Accept": "*/*"}, None, (timeout_s, timeout_s))
+                "GET",
+                path,
+                query,
+                header_params={"Accept": "*/*"},
+                _request_timeout=(timeout_s, timeout_s),
             )
         except ApiError as error:
             if not isinstance(error.__cause__, urllib3.exceptions.ReadTimeoutError):
@@ -442,7 +435,7 @@ class Api:
             ) from error
         return response.decode(errors="replace")
 
-    def _send(self, request: Request) -> bytes:
+    def _send(self, method: str, path: str, query: Mapping[str, str], **options: Any) -> bytes:
         """Return the body of the response.
 
         A request is retried only if the API server asks for that with ``Retry-After``. After any
@@ -451,60 +444,53 @@ class Api:
         deadline = time.monotonic() + _RETRY_FOR_S
         while True:
             try:
-                return self._send_once(request)
+                return self._send_once(method, path, query, options)
             except ApiError as error:
                 is_too_late = time.monotonic() + error.retry_after_s > deadline
                 if not self._retries or not error.retry_after_s or is_too_late:
                     raise
                 time.sleep(error.retry_after_s * random.uniform(1.0, 1.2))  # noqa: S311  jitter
 
-    def _send_once(self, request: Request) -> bytes:
-        query = f"?{urlencode(request.query)}" if request.query else ""
-        headers = {"User-Agent": f"{self._program}/{__version__}", **request.headers}
-        connect_s, read_s = request.timeout_s
+    def _send_once(self, method: str, path: str, query: Mapping[str, str], options: Json) -> bytes:
         try:
-            if credentials := self.configuration.authorization():
-                headers["Authorization"] = credentials
-            response = self._pools.request(
-                request.method,
-                f"{self.configuration.host}{request.path}{query}",
-                body=request.body,
-                headers=headers,
-                timeout=urllib3.Timeout(connect=connect_s, read=read_s),
+            options = {
+                "query_params": list(query.items()),
+                "serialize": False,
+                "_request_timeout": self._timeout_s,
+            } | options
+            response = self._client.request(method, path, **options)
+            self.ahead_s = _ahead_s_untrusted(response.headers.get("Date", ""))
+            return bytes(response.data)
+        except DynamicApiError as error:
+            api_error = self._to_api_error_untrusted(path, error)
+            api_error.retry_after_s = retry_after_s_untrusted(
+                api_error.status, (error.headers or {}).get("Retry-After", "")
             )
-        except (urllib3.exceptions.HTTPError, OSError) as error:
+            raise api_error from error
+        except (urllib3.exceptions.HTTPError, OSError, ConfigException) as error:
             raise ApiError(
                 0, "Unreachable", f"the API server {self.server} cannot be reached: {error}"
             ) from error
-        except ValueError:
+        except (ValueError, RecursionError):
             return b""
-        if not HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
-            api_error = self._to_api_error_untrusted(request.path, response)
-            api_error.retry_after_s = retry_after_s_untrusted(
-                api_error.status, response.headers.get("Retry-After", "")
-            )
-            raise api_error
-        self.ahead_s = _ahead_s_untrusted(response.headers.get("Date", ""))
-        return response.data
 
-    def _to_api_error_untrusted(self, path: str, response: urllib3.BaseHTTPResponse) -> ApiError:
+    def _to_api_error_untrusted(self, path: str, error: DynamicApiError) -> ApiError:
         """Translate an error response.
 
         Its body is a Status object, plain text (for an unknown kind, and with 429), or the web page
         of a load balancer.
         """
-        status, reason, text = response.status, response.reason or "", error_text(response)
-        if api_error := status_error_untrusted(status, text):
+        if not error.status:
+            message = f"the API server {self.server} cannot be reached: {error.reason}"
+            return ApiError(0, "Unreachable", message)
+        text = (error.body or "").strip()
+        if api_error := status_error_untrusted(error.status, text):
             return api_error
         is_plain_text = text.isprintable() and not text.startswith("<")
         if is_plain_text and 0 < len(text) <= _MAX_ERROR_TEXT:
-            return ApiError(status, reason, f"{path}: {text}")
-        return ApiError(status, reason, f"the API server {self.server} answers {status} {reason}")
-
-
-def error_text(response: urllib3.BaseHTTPResponse) -> str:
-    """Return the body of an error response. It is not printable if it is not UTF-8."""
-    return response.data.decode(errors="surrogateescape").strip()
+            return ApiError(error.status, error.reason, f"{path}: {text}")
+        message = f"the API server {self.server} answers {error.status} {error.reason}"
+        return ApiError(error.status, error.reason, message)
 
 
 def status_error_untrusted(status: int, text: str) -> ApiError | None:
@@ -559,7 +545,7 @@ def make_tls_context(configuration: Configuration) -> ssl.SSLContext:
     context = create_urllib3_context(
         cert_reqs=verify_mode, verify_flags=ssl.VERIFY_X509_PARTIAL_CHAIN
     )
-    if configuration.verify_ssl and not configuration.ssl_ca_cert:
+    if configuration.verify_ssl and not (configuration.ssl_ca_cert or configuration.ca_cert_data):
         context.load_default_certs()
     return context
 
@@ -609,28 +595,8 @@ def _custom_pool_class(
     return type(pool.__name__, (pool,), {"ConnectionCls": HTTPSConnection})
 
 
-def _pool_manager(proxy: str | None, **options: Any) -> urllib3.PoolManager:
-    if not proxy:
-        return urllib3.PoolManager(**options)
-    if proxy.lower().startswith("socks"):
-        from urllib3.contrib.socks import SOCKSProxyManager
+def _no_discovery(_client: DynamicClient, _cache: str | None) -> None:
+    """Skip API discovery, because we know our paths.
 
-        return SOCKSProxyManager(proxy, **options)
-    return urllib3.ProxyManager(proxy, **options)
-
-
-def _socket_options(keepalive_s: int, unacknowledged_ms: int) -> list[tuple[int, int, int]]:
-    """Return those options for a connection that this operating system has."""
-    tcp = {
-        "TCP_NODELAY": 1,
-        "TCP_KEEPIDLE": keepalive_s,
-        "TCP_KEEPALIVE": keepalive_s,  # This is the name of TCP_KEEPIDLE on macOS.
-        "TCP_KEEPINTVL": keepalive_s,
-        "TCP_KEEPCNT": 2,
-        "TCP_USER_TIMEOUT": unacknowledged_ms,
-    }
-    return [(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)] + [
-        (socket.IPPROTO_TCP, getattr(socket, name), value)
-        for name, value in tcp.items()
-        if hasattr(socket, name)
-    ]
+    The client would also cache the results in a file in /tmp, which other users can write.
+    """

@@ -6,27 +6,23 @@ like every other file that a user provides, with the same limits and error messa
 
 # mypy: allow-untyped-calls
 
-from functools import partial
-
+from kubernetes.client import Configuration
 from kubernetes.config import kube_config
 from kubernetes.config.config_exception import ConfigException
 
-from carp_operator.kube.configuration import Configuration, proxy_for
 from carp_operator.user_yaml import read_yaml
 from carp_protocol.errors import ConfigError, Problem
-from kubernetes import client
 
 _LISTS = ("clusters", "contexts", "users")
 
 
-def load_kubeconfig(paths: str | None) -> Configuration:
-    """Read the configuration from kubeconfig files. Raises ConfigError or OSError.
+def load_kubeconfig(paths: str | None, configuration: Configuration) -> None:
+    """Fill in ``configuration`` from kubeconfig files. Raises ConfigError or OSError.
 
     ``paths`` is a list as in $KUBECONFIG. Without it, the default location is used.
     """
     paths = paths or kube_config.KUBE_CONFIG_DEFAULT_LOCATION
     warnings: list[Problem] = []
-    loaded = client.Configuration()
     try:
         files = _Merger(paths, warnings)
         if files.config is None:
@@ -34,31 +30,13 @@ def load_kubeconfig(paths: str | None) -> Configuration:
         loader = kube_config.KubeConfigLoader(
             files.config, config_base_path=None, config_persister=files.save_changes
         )
-        loader.load_and_set(loaded)
+        loader.load_and_set(configuration)
     except ConfigException as error:
         raise ConfigError([*warnings, Problem(paths, str(error))]) from error
     except (AttributeError, LookupError, TypeError, ValueError) as error:
         # The kubernetes package does not check the types of fields.
         message = "is not a valid kubeconfig; check it with `kubectl config view`"
         raise ConfigError([*warnings, Problem(paths, message)]) from error
-    return Configuration(
-        loaded.host,
-        partial(_authorization, loaded),
-        verify_ssl=loaded.verify_ssl,
-        ssl_ca_cert=loaded.ssl_ca_cert,
-        cert_file=loaded.cert_file,
-        key_file=loaded.key_file,
-        tls_server_name=loaded.tls_server_name or None,
-        proxy=proxy_for(loaded.host, loaded.proxy, loaded.no_proxy),
-    )
-
-
-def _authorization(loaded: client.Configuration) -> str | None:
-    """Return the current credentials, which may run a credential plugin. Raises OSError."""
-    try:
-        return loaded.get_api_key_with_prefix("BearerToken", alias="authorization")
-    except ConfigException as error:
-        raise OSError(str(error)) from error
 
 
 class _Merger(kube_config.KubeConfigMerger):

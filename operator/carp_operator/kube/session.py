@@ -45,8 +45,8 @@ def open_session(
     tls = make_tls_context(configuration)
 
     def read_ca() -> None:
-        if configuration.ssl_ca_cert:
-            tls.load_verify_locations(configuration.ssl_ca_cert)
+        if configuration.ssl_ca_cert or configuration.ca_cert_data:
+            tls.load_verify_locations(configuration.ssl_ca_cert, cadata=configuration.ca_cert_data)
 
     read_ca()
     if configuration.cert_file:
@@ -55,9 +55,11 @@ def open_session(
     async def send(request: ClientRequest, handler: ClientHandlerType) -> ClientResponse:
         if requesting:
             requesting(request.url)
-        if credentials := configuration.authorization():
+        # Tokens expire, so each request fetches the current one.
+        credentials = configuration.get_api_key_with_prefix("BearerToken", alias="authorization")
+        if credentials:
             request.headers["Authorization"] = credentials
-        request.server_hostname = configuration.tls_server_name
+        request.server_hostname = configuration.tls_server_name or None
         try:
             response = await handler(request)
         except ClientConnectorCertificateError:
@@ -76,9 +78,9 @@ def open_session(
         return response
 
     connector = RacingConnector(
-        limit=0, ssl=tls, socket_factory=partial(_make_socket, api.socket_options)
+        limit=0, ssl=tls, socket_factory=partial(_make_socket, configuration.socket_options or ())
     )
-    return ClientSession(connector=connector, proxy=configuration.proxy, middlewares=[send])
+    return ClientSession(connector=connector, proxy=api.proxy, middlewares=[send])
 
 
 def _make_socket(options: Iterable[tuple[int, int, int]], address: AddrInfoType) -> socket.socket:

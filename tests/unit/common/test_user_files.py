@@ -182,7 +182,7 @@ def test_kubeconfigs_from_windows_are_merged(saved, tmp_path):
     )
     api = Api(f"{first}:{tmp_path}/missing:{second}")
     assert api.server == "https://192.0.2.1"
-    assert api.configuration.authorization() == f"Bearer {KEY}"
+    assert f"Bearer {KEY}" in api.configuration.api_key.values()
 
 
 @pytest.mark.parametrize(

@@ -22,9 +22,9 @@ from typing import cast
 
 from carp_common.documents.json_types import Json
 from carp_operator.api.errors import OperatorError
-from carp_operator.kube.configuration import server_of_pod
 
 _START_TIMEOUT_S = 30.0
+_POD_TOKEN = Path("/var/run/secrets/kubernetes.io/serviceaccount/token")
 _LOG_LINE = re.compile(rb"(?m)^[EIW]\d{4} \d\d:\d\d:.*\n?")
 _HEALTH_CHECK = {"HTTP2_READ_IDLE_TIMEOUT_SECONDS": "5", "HTTP2_PING_TIMEOUT_SECONDS": "5"}
 """Makes kubectl drop the connection to a dead API server after 10 s, instead of 45 s."""
@@ -76,7 +76,7 @@ def require_plain_pod(options: Options) -> None:
         os.path.expanduser("~/.kube/config"),  # noqa: PTH111  Path raises if there is no home
         os.F_OK,
     )
-    if options or has_kubeconfig or not server_of_pod():
+    if options or has_kubeconfig or not _server_of_pod():
         raise NoCluster("kubectl is not in the PATH, and the plugin connects through it; add it")
 
 
@@ -93,7 +93,7 @@ def find_target(options: Options) -> Target:
             raise NoCluster(f"the server {server} is not a URL; write https://{server}")
         return Target(server.rstrip("/"), name, may_log_in="exec" in user)
     # With a user or further options, kubectl may ignore the pod and try localhost.
-    if not user and options.keys() <= {"kubeconfig"} and (server := server_of_pod()):
+    if not user and options.keys() <= {"kubeconfig"} and (server := _server_of_pod()):
         return Target(server)
     if (file := chosen.get("kubeconfig")) and not Path(file).exists():
         raise NoCluster(f"the kubeconfig {file} does not exist")
@@ -128,6 +128,14 @@ def _view(options: Sequence[str]) -> Json:
 def _entry(view: Json, kind: str, name: str) -> Json:
     entries = (one[kind] for one in view.get(f"{kind}s") or () if one["name"] == name)
     return next(entries, {})
+
+
+def _server_of_pod() -> str:
+    host = os.environ.get("KUBERNETES_SERVICE_HOST")
+    port = os.environ.get("KUBERNETES_SERVICE_PORT")
+    if not (host and port and os.access(_POD_TOKEN, os.F_OK)):
+        return ""
+    return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
 
 
 def start_proxy(options: Options, *, may_log_in: bool) -> str:

@@ -56,13 +56,13 @@ def test_requests_trust_an_old_ca_and_no_other(tmp_path: Path) -> None:
     with server(tmp_path) as old:
         api = Api(str(kubeconfig(tmp_path / "right", old.url, old.ca, {"token": "x"})))
         assert api.get("/api/v1/nodes/a") == {"kind": "Node"}
-        api.drop_connections()
+        api._client.client.rest_client.pool_manager.clear()
         (tmp_path / "other").mkdir()
         other_ca = Authority(tmp_path / "other", identifiers=False)
         api = Api(str(kubeconfig(tmp_path / "wrong", old.url, other_ca.certificate, {"token": "x"})))
         with pytest.raises(ApiError, match="certificate verify failed"):
             api.get("/api/v1/nodes/a")
-        api.drop_connections()
+        api._client.client.rest_client.pool_manager.clear()
         old.errors.clear()
 
 
@@ -117,7 +117,7 @@ async def test_lists_and_watches_expect_the_name_that_the_kubeconfig_gives(tmp_p
         assert await asyncio.to_thread(api.get, "/api/v1/nodes/a") == {"kind": "Node"}
         async with open_session(api, AsyncMock()) as session, session.get(url) as response:
             assert response.ok
-        api.drop_connections()
+        api._client.client.rest_client.pool_manager.clear()
 
 
 async def test_a_session_follows_a_rotation_of_the_ca(tmp_path: Path) -> None:
