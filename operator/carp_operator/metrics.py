@@ -2,7 +2,7 @@
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 
-from carp_operator.api.outages import outage_of, read_outages
+from carp_operator.api.outages import outage_of
 from carp_operator.api.reasons import Reason, ServiceReason
 from carp_operator.api.refused_writes import Written
 from carp_operator.groups.world import World
@@ -121,20 +121,20 @@ class Metrics:
         self.waiting.clear()
         self.egress.clear()
         for pool in world.pools.values():
-            self.pools.labels(pool.name, "total").set(pool.usage.total)
-            self.pools.labels(pool.name, "assigned").set(pool.usage.assigned)
+            self.pools.labels(pool.name, "total").set(pool.status.total)
+            self.pools.labels(pool.name, "assigned").set(pool.status.assigned)
         for service in world.services.values():
-            if service.condition.get("status") == "False":
-                self.waiting.labels(service.condition["reason"]).inc()
+            if service.condition.status == "False":
+                self.waiting.labels(service.condition.reason).inc()
             elif not service.addresses and (Written.SERVICE_STATUS, service.key) in world.refused:
                 self.waiting.labels(ServiceReason.WRITE_REFUSED).inc()
-            if reason := service.egress.condition.get("reason"):
+            if reason := service.egress.condition.reason:
                 self.egress.labels(service.key, reason).set(1)
         for name, group in world.groups.items():
-            self.members.labels(name).set(group.status.raw.get("memberCount", 0))
-            for condition in group.status.raw.get("conditions") or ():
-                self.groups.labels(condition["type"], condition["status"]).inc()
-                if condition.get("reason") == Reason.PARKED:
+            self.members.labels(name).set(group.status.member_count)
+            for condition in group.status.conditions:
+                self.groups.labels(condition.type, condition.status).inc()
+                if condition.reason == Reason.PARKED:
                     self.parked.labels(name).set(1)
         self._count_unserved(world)
         self._count_refused(world)
@@ -155,13 +155,13 @@ class Metrics:
         """
         self.unserved.clear()
         for group in world.groups.values():
-            outages = read_outages(group.status.raw)
+            outages = group.status.unserved
             if not outages:
                 continue
             names = [
                 service.key
                 for service in world.services.values()
-                if group.status.addresses.intersection(map(str, service.addresses))
+                if group.accepted_addresses.intersection(map(str, service.addresses))
             ]
             for name in names or [""]:
                 if outage := outage_of(name, outages):

@@ -1,16 +1,22 @@
 """Parses the API server's list and watch responses for this node's CarpNode.
 
-This module validates the metadata, and leaves the content of ``spec`` to its callers. It does no
-IO.
+This module validates the metadata. Anyone may have edited the spec or the status, so it skips their
+malformed fields, and leaves the content of each entry to its callers. It does no IO.
 """
 
 import json
 import re
-from dataclasses import dataclass
-from typing import Any, cast
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from msgspec import structs
 
 from carp_agent.errors import BadResponse
 from carp_common.documents.group_entry import GroupEntry
+from carp_common.documents.schema import PARSE_ERRORS, Document, read, salvage
+from carp_common.objects import k8s
+from carp_common.objects.node import NodeSpec, NodeStatus
 
 PATH = "/apis/kubecarp.io/v1alpha1/carpnodes"
 
@@ -26,8 +32,8 @@ class CarpNode:
     name: str
     uid: str
     generation: int
-    spec: dict[str, Any]
-    status: dict[str, Any]
+    spec: NodeSpec
+    status: NodeStatus
     size_bytes: int = 0
     """The length of the object as JSON, which is about what etcd stores for each write."""
 
@@ -37,18 +43,12 @@ class CarpNode:
         return self.uid, self.generation
 
     @property
-    def groups(self) -> list[GroupEntry]:
-        """The entries of ``spec.groups`` that are JSON objects."""
-        groups = self.spec.get("groups")
-        if not isinstance(groups, list):
-            return []
-        return [cast(GroupEntry, group) for group in groups if isinstance(group, dict)]
+    def groups(self) -> tuple[GroupEntry, ...]:
+        return self.spec.groups
 
-    @property
-    def omit_master_of(self) -> frozenset[str]:
-        """The groups whose master this node leaves to other backups to report."""
-        names = self.spec.get("omitMasterOf")
-        return frozenset(map(str, names)) if isinstance(names, list) else frozenset()
+    def with_groups(self, groups: Iterable[GroupEntry]) -> "CarpNode":
+        """Return a copy with other entries in its spec."""
+        return replace(self, spec=structs.replace(self.spec, groups=tuple(groups)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,45 +65,38 @@ class WatchEvent:
     """The resourceVersion of the watch is too old, so the caller must list again."""
 
 
+_Document = TypeVar("_Document", bound=Document)
+
+
 def parse_list_untrusted(data: bytes, name: str) -> tuple[CarpNode | None, str]:
     """Parse the response to a list request for the CarpNode ``name``.
 
     Returns the object, or None if it does not exist, and the resourceVersion to watch from. Raises
     BadResponse.
     """
-    document = _load_json_untrusted(data)
-    items = document.get("items")
-    if not isinstance(items, list) or len(items) > 1:
-        raise BadResponse(
-            f"a list of one object has {len(items) if isinstance(items, list) else 'no'} items"
-        )
-    node = _node_untrusted(items[0], name, len(data)) if items else None
-    return node, _version_untrusted(document)
+    page = _parse_untrusted(k8s.Page, data)
+    if page.items is None or len(page.items) > 1:
+        count = "no" if page.items is None else len(page.items)
+        raise BadResponse(f"a list of one object has {count} items")
+    node = _node_untrusted(page.items[0], name, len(data)) if page.items else None
+    return node, _version_untrusted(page.metadata)
 
 
 def parse_count_untrusted(data: bytes) -> int:
     """Return the number of all CarpNodes, from the first page of their list. Raises BadResponse."""
-    document = _load_json_untrusted(data)
-    items = document.get("items") or []
-    metadata = document.get("metadata")
-    remaining = metadata.get("remainingItemCount", 0) if isinstance(metadata, dict) else None
-    if not isinstance(items, list) or type(remaining) is not int:
-        raise BadResponse("a list does not say how long it is")
-    return len(items) + remaining
+    page = _parse_untrusted(k8s.Page, data)
+    return len(page.items or ()) + page.metadata.remaining_item_count
 
 
 def parse_event_untrusted(line: bytes, name: str) -> WatchEvent:
     """Parse one line of a watch on the CarpNode ``name``. Raises BadResponse."""
-    document = _load_json_untrusted(line)
-    kind = document.get("type")
-    content = document.get("object")
-    if not isinstance(content, dict):
-        raise BadResponse("an event of the watch has no object")
+    event = _parse_untrusted(k8s.WatchEvent, line)
+    kind, content = event.type, event.object
     if kind == "ERROR":
         if content.get("code") == _HTTP_GONE:
             return WatchEvent("", None, expired=True)
         raise BadResponse(f"the watch ended with code {content.get('code')!r:.20}")
-    version = _version_untrusted(content)
+    version = _version_untrusted(k8s.metadata_of(content))
     if kind == "BOOKMARK":
         return WatchEvent(version, None, bookmark=True)
     if kind not in {"ADDED", "MODIFIED", "DELETED"}:
@@ -113,40 +106,35 @@ def parse_event_untrusted(line: bytes, name: str) -> WatchEvent:
     return WatchEvent(version, None if kind == "DELETED" else node)
 
 
-def _load_json_untrusted(data: bytes) -> dict[str, Any]:
+def _parse_untrusted(kind: type[_Document], data: bytes) -> _Document:
     try:
         document = json.loads(data)
     except (ValueError, RecursionError) as error:
         raise BadResponse("the answer is not JSON") from error
-    if not isinstance(document, dict):
-        raise BadResponse("the answer is not an object")
-    return document
+    return _read_untrusted(kind, document)
 
 
-def _version_untrusted(content: dict[str, Any]) -> str:
-    metadata = content.get("metadata")
-    version = metadata.get("resourceVersion") if isinstance(metadata, dict) else None
-    if not isinstance(version, str) or not _RESOURCE_VERSION.fullmatch(version):
+def _read_untrusted(kind: type[_Document], document: object) -> _Document:
+    try:
+        return read(kind, document)
+    except PARSE_ERRORS as error:
+        raise BadResponse(f"the answer is malformed: {error}") from error
+
+
+def _version_untrusted(metadata: k8s.Metadata) -> str:
+    if not _RESOURCE_VERSION.fullmatch(metadata.resource_version):
         raise BadResponse("an object has no resourceVersion")
-    return version
+    return metadata.resource_version
 
 
 def _node_untrusted(content: object, name: str, size_bytes: int) -> CarpNode:
-    metadata = content.get("metadata") if isinstance(content, dict) else None
-    if (
-        not isinstance(content, dict)
-        or not isinstance(metadata, dict)
-        or metadata.get("name") != name
-    ):
+    stored = _read_untrusted(k8s.CustomObject, content)
+    metadata = stored.metadata
+    if metadata.name != name:
         raise BadResponse(f"the object is not the CarpNode {name}")
-    uid = metadata.get("uid")
-    generation = metadata.get("generation")
-    # isinstance() would accept True as an int. Generation 0 is reserved: it tells the sidecar that
-    # there is no CarpNode.
-    if not isinstance(uid, str) or type(generation) is not int or generation < 1:
+    # Generation 0 is reserved: it tells the sidecar that there is no CarpNode.
+    if not metadata.uid or metadata.generation < 1:
         raise BadResponse("the CarpNode has no uid or no generation")
-    spec = content.get("spec", {})
-    status = content.get("status", {})
-    if not isinstance(spec, dict) or not isinstance(status, dict):
-        raise BadResponse("spec or status of the CarpNode is not an object")
-    return CarpNode(name, uid, generation, spec, status, size_bytes)
+    spec = salvage(NodeSpec, stored.spec)
+    status = salvage(NodeStatus, stored.status)
+    return CarpNode(name, metadata.uid, metadata.generation, spec, status, size_bytes)

@@ -22,6 +22,8 @@ from carp_agent.errors import ApiError
 from carp_agent.kube.api_probe import PROBE_URL
 from carp_agent.kube.kubeapi import Connection
 from carp_common.documents.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
+from carp_common.documents.schema import PARSE_ERRORS, read
+from carp_common.objects import k8s
 from carp_common.runtime.logs import Log
 
 _REFUSED = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
@@ -149,14 +151,14 @@ class Departure:
 def _is_deleted_untrusted(response: bytes) -> bool:
     try:
         return "deletionTimestamp" in json.loads(response)["metadata"]
-    except (ValueError, LookupError, TypeError, RecursionError):
+    except PARSE_ERRORS:
         return False
 
 
 def _lacks_detour_untrusted(response: bytes) -> bool:
     """Return whether the DaemonSet has no detour container, because an upgrade turned it off."""
     try:
-        containers = json.loads(response)["spec"]["template"]["spec"]["containers"]
-        return all(container["name"] != "detour" for container in containers)
-    except (ValueError, LookupError, TypeError, RecursionError):
+        containers = read(k8s.Workload, json.loads(response)).spec.template.spec.containers
+    except PARSE_ERRORS:
         return False
+    return bool(containers) and all(container.name != "detour" for container in containers)

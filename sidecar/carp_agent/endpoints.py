@@ -18,10 +18,10 @@ from carp_agent import __version__
 from carp_agent.errors import UsageError
 from carp_agent.kube.kubeapi import ApiHealth
 from carp_common.documents.detour_view import SLOTS
+from carp_common.objects.detour_report import NO_DETOUR, DetourReport
 from carp_common.runtime.logs import Log
 from carp_common.runtime.times import read_time
 from carp_common.runtime.webserver import HttpResponse, listen_when_possible
-from carp_common.status.detour import DetourFields
 from carp_protocol.settings.host_port import parse_host_port
 
 _HUNG_S = 60.0
@@ -44,7 +44,7 @@ class Stats:
         """The number of writes of this node's status to the API server, by result."""
         self.applies = {"ok": 0, "failed": 0, "refused": 0}
         """The number of attempts to apply a configuration, by result."""
-        self.detour: DetourFields = {}
+        self.detour = NO_DETOUR
         """The last status of the detour. Empty if this node runs none."""
         self.view_is_outdated = False
         """Whether the agent's copy of the Services and their pods is stale."""
@@ -123,28 +123,27 @@ def _agent_metrics(stats: Stats, now: float) -> Iterator[Metric]:
     )
 
 
-def _detour_metrics(status: DetourFields) -> Iterator[Metric]:
-    if not status:
+def _detour_metrics(status: DetourReport) -> Iterator[Metric]:
+    if not status.reported:
         return
-    works = bool(status.get("active")) and not status.get("problems")
+    works = bool(status.active) and not status.problems
     yield _gauge("detour_active", "1 if the detour works on this node", works)
     description = "1 if kube-proxy on this node has lacked a ready pod for long"
-    yield _gauge("proxy_outdated", description, "outdatedProxy" in status)
+    yield _gauge("proxy_outdated", description, bool(status.outdated_proxy))
     yield _gauge(
         "detour_unknown_hosts",
         "hosts whose death this node would not notice",
-        len(status.get("unknownHosts", ())),
+        len(status.unknown_hosts),
     )
     yield _gauge(
         "detour_translated_services",
         "Services whose traffic currently avoids a host",
-        status.get("translatedServices", 0),
+        status.translated_services or 0,
     )
     description = "open connections at addresses that this node has handed over"
-    yield _gauge("detour_older_connections", description, status.get("olderConnections", 0))
+    yield _gauge("detour_older_connections", description, status.draining_connections or 0)
     avoided = {
-        (host["name"], host["state"]): read_time(host["since"]) or 0.0
-        for host in status.get("avoidedHosts", ())
+        (host.name, host.state): read_time(host.since) or 0.0 for host in status.avoided_hosts
     }
     description = "since when new connections avoid a host, as Unix time"
     yield _family(
@@ -153,18 +152,18 @@ def _detour_metrics(status: DetourFields) -> Iterator[Metric]:
     # A spread address is served by several nodes. Its clients are hashed into SLOTS buckets, and
     # each node serves some of the buckets.
     shares = {
-        (address, node["name"]): node["slots"] / SLOTS
-        for spread in status.get("spread", ())
-        for address, node in product(spread["addresses"], spread["nodes"])
+        (address, node.name): node.slots / SLOTS
+        for spread in status.spread
+        for address, node in product(spread.addresses, spread.nodes)
     }
     description = (
         "the share of the clients of a spread address that a node serves, as its master reports it"
     )
     yield _family(GaugeMetricFamily, "detour_share", description, ["address", "member"], shares)
     usage = {
-        (report["address"],): report.get("portsUsedPercent", 0) / 100
-        for report in status.get("egress", ())
-        if report.get("reason")
+        (report.address,): report.ports_used_percent / 100
+        for report in status.egress
+        if report.reason
     }
     description = "the share of this node's egress ports that the busiest destination takes"
     yield _family(GaugeMetricFamily, "egress_port_usage_ratio", description, ["address"], usage)

@@ -7,7 +7,7 @@ dead host, and to renew the leases of its rules.
 from collections.abc import Callable, Sequence
 
 from carp_common.documents.detour_view import View
-from carp_common.status.detour import DetourFields
+from carp_common.objects.detour_report import DetourReport, merge
 from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.part import Part
 from carp_detour.worker import Worker
@@ -73,12 +73,9 @@ class BackgroundParts:
         """Have the thread update each feature again, which renews the timeouts of its rules."""
         self._job.request()
 
-    def status(self) -> DetourFields:
+    def status(self) -> DetourReport:
         """Return the fields that the features in this thread add to the detour's status."""
-        status: DetourFields = {}
-        for part in self._parts:
-            status |= part.status()
-        return status
+        return merge(part.status() for part in self._parts)
 
     def close(self, view: View | None) -> None:
         """Stop the background thread, and close each feature that it ran."""

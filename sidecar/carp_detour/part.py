@@ -3,7 +3,7 @@
 from typing import Protocol
 
 from carp_common.documents.detour_view import View
-from carp_common.status.detour import DetourFields
+from carp_common.objects.detour_report import DetourReport
 from carp_detour.liveness.snapshot import HostSnapshot
 
 RENEW_S = 1.0
@@ -29,7 +29,7 @@ class Part(Protocol):
         This is called every ``RENEW_S`` once ``update`` has succeeded.
         """
 
-    def status(self) -> DetourFields:
+    def status(self) -> DetourReport:
         """Return fields for ``status.detour`` of this node's CarpNode resource.
 
         Avoid values that change often, because each change costs a request to the API server.

@@ -32,6 +32,8 @@ from carp_agent.errors import ApiError
 from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
 from carp_agent.report import reporter
 from carp_agent.view.view_file import ViewFile
+from carp_common.documents.schema import read
+from carp_common.objects.detour_report import DetourReport
 from carp_common.runtime.logs import Log
 
 KUBE_PROXY_PORT = 10256
@@ -109,7 +111,7 @@ class Node:
             generation = self._carp_node.generation if self._carp_node else 0
             news = {
                 "sidecar": sidecar_status(self.number, entries, generation, orders),
-                "detour": detour_status(self.number, entries, orders),
+                "detour": read(DetourReport, detour_status(self.number, entries, orders)),
             }
             for part, status in news.items():
                 if status != self._told.get(part, ()):
@@ -124,7 +126,7 @@ class Node:
         """Whether the API server lacks something that the agent has heard. In its pause, an agent builds no report."""
         own = self.agent._reporter
         has_built = own._inputs and own._inputs.document == self._told["sidecar"]
-        has_built = has_built and own._latest.get("detour") == self._told["detour"]
+        has_built = has_built and own._latest.detour == self._told["detour"]
         return not self.is_dead and not (has_built and own.settled)
 
 

@@ -17,6 +17,8 @@ from carp_agent.apply.key_pair import open_untrusted
 from carp_agent.carpnode import parse_event_untrusted, parse_list_untrusted
 from carp_agent.errors import BadResponse
 from carp_common.documents.json_types import Json
+from carp_common.documents.schema import salvage
+from carp_common.objects import k8s
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import read_group
 from carp_operator.api.node import read_carp_node, read_node
@@ -241,7 +243,7 @@ def objects(data: bytes) -> None:
         read_group(body["group"])
     with contextlib.suppress(OperatorError):
         nodes, carp_nodes = read_node(body["node"]), read_carp_node(body["carpNode"])
-        read_event(body["event"])
+        read_event(salvage(k8s.Event, body["event"]))
         groups = (read_group_snapshot(body["group"]),)
         snapshot = Snapshot(
             groups=groups,

@@ -12,6 +12,7 @@ from ipaddress import ip_address, ip_network
 import pytest
 
 from carp_common.documents.detour_view import API_SERVICE, PROTOCOLS, Endpoint, Frontend, View
+from carp_common.documents.schema import write
 from carp_common.kernel import conntrack, ip_rules, nft_encoding
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.avoid import translation, translation_rules
@@ -135,7 +136,7 @@ def test_new_connections_go_to_living_pods_and_outlast_the_rules(node):
     node.update(frontends(), HostSnapshot())
     assert not node.has_table()
     node.update(frontends())
-    assert node.translator.status() == {"translatedServices": 1, "skippedServices": []}
+    assert write(node.translator.status()) == {"translatedServices": 1, "skippedServices": []}
     opened = []
     for version, address in VIP.items():
         for kind in (UDP, TCP):
@@ -327,7 +328,7 @@ def test_a_kernel_that_cannot_translate_cluster_ips_still_translates_our_address
     monkeypatch.setattr(ip_rules, "has_route", lambda _: nft_encoding.expression("missing"))
     node.update([*frontends(), *frontends(CLUSTER_IP, external=False)])
     assert node.ask(VIP[4])[0] == "c"
-    assert "CONFIG_NFT_FIB_INET" in node.translator.status()["problems"][0]
+    assert "CONFIG_NFT_FIB_INET" in write(node.translator.status())["problems"][0]
 
 
 @pytest.mark.parametrize("version, family", [(4, "ip"), pytest.param(6, "ip6", marks=pytest.mark.slow)])

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from carp_agent.apply.document import Settings, encode, render_untrusted
-from carp_agent.carpnode import CarpNode
+from lab.fakes.watched import watched_node
 from lab.hosts.network import Lab
 from lab.hosts.pod import FedSidecar
 from lab.hosts.sidecar import KEY, STEADY
@@ -31,7 +31,7 @@ def entry(name: str, number: int, **fields: Any) -> dict[str, Any]:
 
 def written(generation: int, *entries: dict[str, Any]) -> str:
     """The file that the agent makes of a CarpNode."""
-    node = CarpNode("node-a", "uid", generation, {"groups": list(entries)}, {})
+    node = watched_node("node-a", "uid", generation, {"groups": list(entries)}, {})
     document, refused = render_untrusted(node, {("uid", "key-1"): KEY}, SETTINGS)
     assert not refused
     return encode(document).decode()

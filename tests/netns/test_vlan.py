@@ -5,9 +5,10 @@ The default route of the nodes leads to no client.
 
 import pytest
 
-from carp_agent.report.build import StatusInput, build_untrusted
+from carp_agent.report.build import StatusInput
 from carp_protocol.settings.key_case import snake
 from lab.fakes.service_world import ServiceWorld
+from lab.fakes.watched import build_json
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import STEADY, Sidecar, hand_over, start_cluster, wait_single_master
 from lab.hosts.vlan import NETWORK, NODE_PORT, POD_PORT, build, connect, leftovers
@@ -97,7 +98,7 @@ def test_a_handover_reaches_the_member_that_its_agent_names(lab):
         lab[name].namespace.run("ip", "-4", "address", "flush", "dev", "eth0")
     members = start_cluster(lab, interface="eth0", network={"subnets": ["10.77.0.0/24"]}, **STEADY)
     reports = [
-        build_untrusted(StatusInput(member.status(), time="2026-03-01T13:00:00Z", agent_version=""), {})
+        build_json(StatusInput(member.status(), time="2026-03-01T13:00:00Z", agent_version=""), {})
         for member in members
     ]
     names = [report["groups"][0]["source"] for report in reports]

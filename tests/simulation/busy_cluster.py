@@ -16,7 +16,6 @@ from bench.scale_agents import Absent, Node
 from bench.scale_layout import Layout, Size, node_address, node_name, pool, virtual_ip
 from bench.scale_stubs import first_orders, master_of
 from carp_agent import agent
-from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.kube.kubeapi import REQUEST_TIMEOUT_S
 from carp_common.runtime import backoff
@@ -24,6 +23,7 @@ from carp_common.runtime.inbox import Inbox
 from carp_common.runtime.logs import Log
 from carp_operator.controller.cache import Kind
 from lab.fakes.service_world import ServiceWorld
+from lab.fakes.watched import watched_node
 
 CARP_NODE_BYTES = 77_000
 COSTS_S = {Kind.CARP_NODE: 0.185, Kind.GROUP: 0.056, Kind.SECRET: 0.005, Kind.SERVICE: 0.005}
@@ -79,7 +79,9 @@ class Pod(Inbox):
             self._seen = body
             spec = {key: value for key, value in body["spec"].items() if key != "omitMasterOf" or not self._is_old}
             uid, generation = body["metadata"]["uid"], body["metadata"]["generation"]
-            self.node.agent.found(CarpNode(self.name, uid, generation, spec, body.get("status", {}), CARP_NODE_BYTES))
+            self.node.agent.found(
+                watched_node(self.name, uid, generation, spec, body.get("status", {}), CARP_NODE_BYTES)
+            )
         if self._messages or self._cluster.now >= self.wakes_at:
             with contextlib.suppress(TimeIsUp):
                 self.node.agent.run()

@@ -4,7 +4,8 @@ from collections import Counter
 
 import pytest
 
-from carp_agent.report.build import StatusInput, build_untrusted
+from carp_agent.report.build import StatusInput
+from lab.fakes.watched import build_json
 from lab.hosts.sidecar import group
 from virtual.world import World
 
@@ -67,7 +68,7 @@ def test_a_move_changes_no_report_of_a_backup_that_omits_the_master(tmp_path, fa
 
     def report(host):
         given = StatusInput(host.status(), time="", agent_version="", omit_master_of=host.daemon.group_names())
-        (entry,) = build_untrusted(given, {})["groups"]
+        (entry,) = build_json(given, {})["groups"]
         return entry | {"since": None, "clientList": None}  # The agent keeps the first, and paces the second.
 
     with World(tmp_path, has_client_list=True) as world:

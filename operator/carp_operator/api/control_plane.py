@@ -12,6 +12,9 @@ from ipaddress import IPv4Address, IPv6Address
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from carp_common.documents.schema import salvage
+from carp_common.objects import k8s
+
 _HTTPS_PORT = 443
 _SERVER = re.compile(r"""\bserver"?: *["']?(https://[^\s"',}]+)""")
 """Matches the server URL in ``cluster-info``, which holds a kubeconfig with one cluster as YAML or
@@ -65,5 +68,5 @@ def parse_endpoint(url: str) -> ApiEndpoint | None:
 
 def read_cluster_info(body: Mapping[str, Any]) -> ApiEndpoint | None:
     """Return the endpoint in the ConfigMap ``cluster-info``, or None if there is none."""
-    server = _SERVER.search((body.get("data") or {}).get("kubeconfig", ""))
+    server = _SERVER.search(salvage(k8s.DataObject, body).data.get("kubeconfig", ""))
     return parse_endpoint(server[1]) if server else None

@@ -5,8 +5,8 @@ says so.
 """
 
 from collections.abc import Mapping
-from typing import Any
 
+from carp_common.objects import k8s
 from carp_operator.api.names import EGRESS_ANNOTATION, EGRESS_DESTINATIONS_ANNOTATION
 
 _SOURCE_RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
@@ -45,10 +45,10 @@ _REPLACEMENTS = {
 }
 
 
-def ignored_annotations(annotations: Mapping[str, str], spec: Mapping[str, Any]) -> tuple[str, ...]:
+def ignored_annotations(annotations: Mapping[str, str], spec: k8s.ServiceSpec) -> tuple[str, ...]:
     """Return the keys of ``CONSEQUENCES`` that a Service sets, unless it has their replacement."""
     replaced = {name for name, ours in _REPLACEMENTS.items() if ours in annotations}
-    if spec.get("loadBalancerSourceRanges"):
+    if spec.load_balancer_source_ranges:
         replaced.add(_SOURCE_RANGES)
     return tuple(
         name

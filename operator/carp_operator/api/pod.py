@@ -6,8 +6,11 @@ which takes them out of their Services.
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, NamedTuple
 
+from carp_common.documents.schema import salvage
+from carp_common.objects import k8s
 from carp_operator.api.names import MARK_LABEL
 
 MARK_REASON = "HostSilent"
@@ -57,74 +60,56 @@ class Endpoint(NamedTuple):
 
 def read_pod(body: Mapping[str, Any]) -> Pod:
     """Parse a Pod object."""
-    metadata = body["metadata"]
-    labels = metadata.get("labels") or {}
-    conditions = {
-        condition["type"]: condition for condition in body["status"].get("conditions") or ()
-    }
-    ready = conditions.get("Ready", {})
+    pod = salvage(k8s.Pod, body)
+    metadata = pod.metadata
+    ready = pod.status.condition("Ready")
     return Pod(
-        namespace=metadata["namespace"],
-        name=metadata["name"],
-        uid=metadata["uid"],
-        version=metadata["resourceVersion"],
-        is_ready=ready.get("status") == "True",
-        is_marked=ready.get("status") == "False" and ready.get("reason") == MARK_REASON,
-        opts_out=labels.get(MARK_LABEL) == "false",
-        is_ours=labels.get("app.kubernetes.io/part-of") == "kubecarp",
+        namespace=metadata.namespace,
+        name=metadata.name,
+        uid=metadata.uid,
+        version=metadata.resource_version,
+        is_ready=ready.status == "True",
+        is_marked=ready.status == "False" and ready.reason == MARK_REASON,
+        opts_out=metadata.labels.get(MARK_LABEL) == "false",
+        is_ours=metadata.labels.get("app.kubernetes.io/part-of") == "kubecarp",
     )
 
 
 def read_endpoints(body: Mapping[str, Any]) -> Iterator[Endpoint]:
     """Yield the ready endpoints of an EndpointSlice."""
-    metadata = body["metadata"]
-    service = (metadata.get("labels") or {}).get("kubernetes.io/service-name")
-    # A slice without this label belongs to no Service, so no client of a Service depends on it.
-    if not service:
+    stored = salvage(k8s.EndpointSlice, body)
+    # A slice without a Service has no client that depends on it.
+    if not stored.service:
         return
-    ready = [
-        entry for entry in body.get("endpoints") or () if _is_ready(entry.get("conditions") or {})
-    ]
-    for port in body.get("ports") or [{}]:  # A headless Service needs no port.
-        service_port = ServicePort(
-            metadata["namespace"], service, body["addressType"], port.get("name") or ""
-        )
-        for entry in ready:
-            yield _endpoint(service_port, entry)
-    for entry in ready:
-        if hostname := entry.get("hostname"):
-            name = ServicePort(metadata["namespace"], service, body["addressType"], "", hostname)
-            yield _endpoint(name, entry)
-
-
-def _endpoint(port: ServicePort, entry: Mapping[str, Any]) -> Endpoint:
-    return Endpoint(
-        port, (entry.get("targetRef") or {}).get("uid", ""), entry.get("nodeName") or ""
+    ready = [entry for entry in stored.endpoints if _is_ready(entry.conditions)]
+    service_port = partial(
+        ServicePort, stored.metadata.namespace, stored.service, stored.address_type
     )
+    for port in stored.ports or [k8s.Port()]:  # A headless Service needs no port.
+        for entry in ready:
+            yield Endpoint(service_port(port.name), entry.target_ref.uid, entry.node_name)
+    for entry in ready:
+        if entry.hostname:
+            yield Endpoint(service_port("", entry.hostname), entry.target_ref.uid, entry.node_name)
 
 
 def read_local_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
     """Yield the namespace and name of each Service that has the traffic policy ``Local``."""
-    for body in bodies:
-        spec = body.get("spec") or {}
-        if "Local" in (spec.get("internalTrafficPolicy"), spec.get("externalTrafficPolicy")):
-            yield body["metadata"]["namespace"], body["metadata"]["name"]
+    for service in k8s.read_all(k8s.Service, bodies):
+        if "Local" in (service.spec.internal_traffic_policy, service.spec.external_traffic_policy):
+            yield service.metadata.namespace, service.metadata.name
 
 
 def read_unready_services(bodies: Iterable[Mapping[str, Any]]) -> Iterator[tuple[str, str]]:
     """Yield the namespace and name of each Service whose pods stay in DNS while not ready."""
-    for body in bodies:
-        if (body.get("spec") or {}).get("publishNotReadyAddresses"):
-            yield body["metadata"]["namespace"], body["metadata"]["name"]
+    for service in k8s.read_all(k8s.Service, bodies):
+        if service.spec.publish_not_ready_addresses:
+            yield service.metadata.namespace, service.metadata.name
 
 
-def _is_ready(conditions: Mapping[str, bool]) -> bool:
+def _is_ready(conditions: k8s.EndpointConditions) -> bool:
     """Return whether an endpoint receives new connections.
 
     ``ready`` alone is not enough, because ``publishNotReadyAddresses`` makes it always true.
     """
-    return (
-        conditions.get("ready") is not False
-        and conditions.get("serving") is not False
-        and not conditions.get("terminating")
-    )
+    return conditions.ready and conditions.serving and not conditions.terminating

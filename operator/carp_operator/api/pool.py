@@ -9,65 +9,15 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Any, Self
 
-from carp_common.status.fields import (
-    PARSE_ERRORS,
-    ListOf,
-    Number,
-    Record,
-    Text,
-)
-from carp_common.status.reader import Reader
-from carp_operator.api.conditions import CONDITION_LIST
-from carp_operator.api.errors import BadObject
+from carp_common.documents.schema import read, salvage
+from carp_common.objects import k8s
+from carp_common.objects.group import GroupSpec
+from carp_common.objects.pool import PoolSpec, PoolStatus
+from carp_operator.api.errors import parsing
 from carp_operator.api.group import read_addresses
 from carp_operator.api.names import SPREAD_ON, SPREAD_TCP
 from carp_operator.api.selector import Selector
 from carp_protocol.settings.routes import parse_reply_route, parse_subnet
-
-MAX_USED_ADDRESSES = 256
-
-POOL_STATUS = Record(
-    "The observed state of the pool.",
-    observedGeneration=Number("The newest generation the operator has seen."),
-    total=Number("The number of addresses in the pool."),
-    assigned=Number("The number of addresses that are assigned to Services."),
-    summary=Text("The assigned and the total addresses, as kubectl get shows them.", longest=40),
-    outside=ListOf(
-        "The Services that keep an address which was removed from the pool. At most 32 are listed.",
-        Text("A Service, as namespace/name.", longest=317),
-        most=32,
-        atomic=True,
-        keep_empty=True,
-    ),
-    outsideCount=Number(
-        "The number of Services that keep an address which was removed from the pool.", 0, 2**31 - 1
-    ),
-    usedAddresses=ListOf(
-        "The addresses at which another machine has answered. A Service gets one only if it asks "
-        "for it. Remove an item to return its address to the pool.",
-        Record(
-            "One address.",
-            address=Text("The address.", longest=64),
-            mac=Text("The MAC address of that machine.", longest=32),
-            required=("address", "mac"),
-        ),
-        most=MAX_USED_ADDRESSES,
-        atomic=True,
-    ),
-    conditions=CONDITION_LIST,
-)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PoolUsage:
-    """The address counts in the stored status of a pool. ``POOL_STATUS`` describes the fields."""
-
-    total: int = 0
-    assigned: int = 0
-    outside: tuple[str, ...] = ()
-
-
-_USAGE_READER = Reader(PoolUsage, POOL_STATUS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +76,9 @@ class CarpPool:
     services: Selector = Selector()
     group: Mapping[str, Any] = field(default_factory=dict)
     """The fields to copy into the CarpGroups that are generated for this pool."""
-    status: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    status: PoolStatus = field(default_factory=PoolStatus, repr=False)
+    stored_status: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    """The same as JSON, for comparison with the desired status."""
 
     def __contains__(self, address: IPv4Address | IPv6Address) -> bool:
         return any(address in span for span in self.ranges)
@@ -137,16 +89,21 @@ class CarpPool:
         return self.namespaces != Selector() or self.services != Selector()
 
     @property
-    def usage(self) -> PoolUsage:
-        return _USAGE_READER.read(self.status)
+    def group_spec(self) -> GroupSpec:
+        """``group`` as a document. The generated CarpGroups report its malformed fields."""
+        return salvage(GroupSpec, self.group)
+
+    @property
+    def preferred_nodes(self) -> tuple[Selector, ...]:
+        return tuple(map(Selector.from_spec, self.group_spec.preferred_nodes))
 
     @property
     def used_addresses(self) -> dict[IPv4Address | IPv6Address, str]:
         """The addresses in the status at which another machine has answered, with its MAC."""
         return {
-            address: entry["mac"]
-            for entry in self.status.get("usedAddresses", ())
-            for address in read_addresses([entry["address"]])
+            address: entry.mac
+            for entry in self.status.used_addresses
+            for address in read_addresses([entry.address])
         }
 
     @property
@@ -156,14 +113,14 @@ class CarpPool:
         Invalid subnets and routes are skipped here, because the CarpGroups that are generated for
         the pool report those errors.
         """
-        network = self.group.get("network") or {}
+        network = self.group_spec.network
         reserved: dict[IPv4Address | IPv6Address, str] = {}
-        for text in network.get("subnets") or ():
+        for text in network.subnets:
             with contextlib.suppress(ValueError):
                 if (subnet := parse_subnet(text)).num_addresses > 2:
                     reserved[subnet[0]] = f"the first address of {subnet}"
                     reserved[subnet[-1]] = f"the last address of {subnet}"
-        for text in network.get("routes") or ():
+        for text in network.routes:
             with contextlib.suppress(ValueError):
                 if router := parse_reply_route(text).via:
                     reserved[router] = f"a router of CarpPool {self.name}"
@@ -172,30 +129,27 @@ class CarpPool:
 
 def read_pool(body: Mapping[str, Any]) -> CarpPool:
     """Parse a CarpPool object. Raise BadObject if it is invalid."""
-    metadata = body.get("metadata") or {}
-    spec = body.get("spec") or {}
-    try:
+    with parsing(f"CarpPool {k8s.metadata_of(body).name or 'without a name'}"):
+        stored = k8s.read_object(k8s.CustomObject, body)
+        spec = read(PoolSpec, stored.spec)
         return CarpPool(
-            name=metadata["name"],
-            uid=metadata.get("uid", ""),
-            generation=int(metadata.get("generation", 0)),
-            created=metadata.get("creationTimestamp") or "",
-            ranges=_without_overlaps(map(read_range, spec["addresses"])),
-            reversed_ranges=tuple(filter(_is_reversed, spec["addresses"])),
-            auto_assign=bool(spec.get("autoAssign", True)),
-            shares_across_namespaces=bool(spec.get("shareAcrossNamespaces")),
-            priority=int(spec.get("priority", 0)),
-            spreads=spec.get("spread") == SPREAD_ON,
-            spreads_tcp=spec.get("spread") == SPREAD_TCP,
-            namespaces=Selector.from_spec(spec.get("namespaceSelector") or {}),
-            services=Selector.from_spec(spec.get("serviceSelector") or {}),
-            group=spec.get("group") or {},
-            status=body.get("status") or {},
+            name=stored.metadata.name,
+            uid=stored.metadata.uid,
+            generation=stored.metadata.generation,
+            created=stored.metadata.creation_timestamp,
+            ranges=_without_overlaps(map(read_range, spec.addresses)),
+            reversed_ranges=tuple(filter(_is_reversed, spec.addresses)),
+            auto_assign=spec.auto_assign,
+            shares_across_namespaces=spec.share_across_namespaces,
+            priority=spec.priority,
+            spreads=spec.spread == SPREAD_ON,
+            spreads_tcp=spec.spread == SPREAD_TCP,
+            namespaces=Selector.from_spec(spec.namespace_selector),
+            services=Selector.from_spec(spec.service_selector),
+            group=spec.group,
+            status=salvage(PoolStatus, stored.status),
+            stored_status=stored.status,
         )
-    except PARSE_ERRORS as error:
-        raise BadObject(
-            f"CarpPool {metadata.get('name', 'without a name')} cannot be read: {error}"
-        ) from error
 
 
 def _without_overlaps(ranges: Iterable[AddressRange]) -> tuple[AddressRange, ...]:

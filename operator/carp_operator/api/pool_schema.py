@@ -1,8 +1,9 @@
 """The CustomResourceDefinition of CarpPool. Users read its descriptions in ``kubectl explain``."""
 
+from carp_common.objects.pool import PoolStatus
+from carp_operator.api.document_schema import schema_of
 from carp_operator.api.group_schema import FENCE_RULE, GROUP_FIELDS
 from carp_operator.api.names import SPREAD_VALUES
-from carp_operator.api.pool import POOL_STATUS
 from carp_operator.api.schema import (
     LABEL_SELECTOR,
     Schema,
@@ -12,7 +13,6 @@ from carp_operator.api.schema import (
     items,
     record,
     rule,
-    status_schema,
     text,
 )
 
@@ -170,7 +170,7 @@ def pool_crd() -> Schema:
         "type": "object",
         "description": "A pool of addresses for Services of type LoadBalancer.",
         "required": ["spec"],
-        "properties": {"spec": _SPEC, "status": status_schema(POOL_STATUS)},
+        "properties": {"spec": _SPEC, "status": schema_of(PoolStatus)},
         "x-kubernetes-validations": [
             rule(
                 "self.metadata.name.size() <= 50",

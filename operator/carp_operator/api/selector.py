@@ -2,8 +2,9 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import Self
 
+from carp_common.objects import k8s
 from carp_operator.api.errors import BadObject
 
 
@@ -15,26 +16,16 @@ class Selector:
     """Each requirement is a key, an operator and a set of values."""
 
     @classmethod
-    def from_spec(cls, spec: Mapping[str, Any]) -> Self:
-        """Parse matchLabels and matchExpressions. Raise BadObject for an unknown operator."""
-        requirements = [
-            (str(key), "In", frozenset({str(value)}))
-            for key, value in (spec.get("matchLabels") or {}).items()
-        ]
-        for entry in spec.get("matchExpressions") or []:
-            operator = entry.get("operator")
-            if operator not in _OPERATORS:
+    def from_spec(cls, spec: k8s.LabelSelector) -> Self:
+        """Convert matchLabels and matchExpressions. Raise BadObject for an unknown operator."""
+        requirements = [(key, "In", frozenset({value})) for key, value in spec.match_labels.items()]
+        for entry in spec.match_expressions:
+            if entry.operator not in _OPERATORS:
                 raise BadObject(
-                    f"a selector has the operator {operator!r}; the operators are "
+                    f"a selector has the operator {entry.operator!r}; the operators are "
                     f"{', '.join(_OPERATORS)}"
                 )
-            requirements.append(
-                (
-                    str(entry.get("key", "")),
-                    operator,
-                    frozenset(map(str, entry.get("values") or ())),
-                )
-            )
+            requirements.append((entry.key, entry.operator, frozenset(entry.values)))
         return cls(tuple(requirements))
 
     def matches(self, labels: Mapping[str, str]) -> bool:

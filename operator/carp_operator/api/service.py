@@ -9,7 +9,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any
 
 from carp_common.documents.egress import GRANT_CONDITION, Grant
-from carp_operator.api.errors import BadObject
+from carp_common.objects import k8s
+from carp_operator.api.errors import parsing
 from carp_operator.api.group import read_addresses
 from carp_operator.api.ignored_annotations import ignored_annotations
 from carp_operator.api.names import (
@@ -68,8 +69,8 @@ class EgressFields:
 
     enabled: str | None = None
     destinations: str | None = None
-    condition: Mapping[str, Any] = field(default_factory=dict)
-    grant_condition: Mapping[str, Any] = field(default_factory=dict)
+    condition: k8s.Condition = k8s.NO_CONDITION
+    grant_condition: k8s.Condition = k8s.NO_CONDITION
     grant: Grant | None = None
 
     @property
@@ -136,9 +137,9 @@ class Service:
     backup. Any user who may edit the Service can write it too."""
     is_foreign: bool = False
     """True if its status has something other than an address, such as a host name from a cloud."""
-    condition: Mapping[str, Any] = field(default_factory=dict)
+    condition: k8s.Condition = k8s.NO_CONDITION
     """The stored condition ``kubecarp.io/AddressAssigned``. Empty if the Service has none."""
-    spread_condition: Mapping[str, Any] = field(default_factory=dict)
+    spread_condition: k8s.Condition = k8s.NO_CONDITION
     """The stored condition ``kubecarp.io/Spread``. Empty if the Service has none."""
     node_ports: frozenset[int] = frozenset()
     has_source_ranges: bool = False
@@ -158,7 +159,7 @@ class Service:
 
         The command asks for a new address if the current one is not from a suitable pool.
         """
-        return self.condition.get("reason") == ServiceReason.REASSIGN
+        return self.condition.reason == ServiceReason.REASSIGN
 
     @property
     def last_addresses(self) -> tuple[IPv4Address | IPv6Address, ...]:
@@ -173,10 +174,7 @@ class Service:
     @property
     def is_restored(self) -> bool:
         """Whether the operator's annotation exists without its condition, as after a restore."""
-        return bool(self.last_text) and self.condition.get("reason") in (
-            None,
-            ServiceReason.RESTORING,
-        )
+        return bool(self.last_text) and self.condition.reason in ("", ServiceReason.RESTORING)
 
     def was_given(self, address: IPv4Address | IPv6Address) -> bool:
         """Return whether the operator, and not another program, put this address in the status."""
@@ -185,8 +183,8 @@ class Service:
         if address in self.last_addresses:
             return True
         # 0.2.0 wrote no annotation, but the message of an Assigned condition lists the addresses.
-        is_assigned = self.condition.get("reason") == ServiceReason.ASSIGNED
-        return is_assigned and str(address) in self.condition.get("message", "").split()
+        is_assigned = self.condition.reason == ServiceReason.ASSIGNED
+        return is_assigned and str(address) in self.condition.message.split()
 
     @property
     def key(self) -> str:
@@ -205,76 +203,70 @@ def read_service(body: Mapping[str, Any]) -> Service | None:
 
     Return None if the Service has nothing to do with the addresses of pools.
     """
-    metadata = body.get("metadata") or {}
-    spec = body.get("spec") or {}
-    status = body.get("status") or {}
-    conditions = {entry.get("type"): entry for entry in status.get("conditions") or ()}
-    condition = conditions.get(ASSIGNED_CONDITION, {})
-    spread_condition = conditions.get(SPREAD_CONDITION, {})
-    is_load_balancer = spec.get("type") == "LoadBalancer"
+    with parsing("a Service"):
+        return _convert(k8s.read_object(k8s.Service, body))
+
+
+def _convert(stored: k8s.Service) -> Service | None:
+    metadata, spec, status = stored.metadata, stored.spec, stored.status
+    annotations = metadata.annotations
+    condition = status.condition(ASSIGNED_CONDITION)
+    spread_condition = status.condition(SPREAD_CONDITION)
+    is_load_balancer = spec.type == "LoadBalancer"
     # A Service of another type matters if we have to remove our conditions from it, if its
     # externalIPs may occupy ports at addresses of a pool, or if its NodePorts show that the cluster
     # uses an unusual range.
-    node_ports = _read_node_ports(spec)
+    node_ports = frozenset(port.node_port for port in spec.ports if port.node_port > 0)
     widens_range = not all(map(DEFAULT_NODE_PORTS.includes, node_ports))
-    annotations = metadata.get("annotations") or {}
-    egress = _read_egress(annotations, conditions)
+    egress = _read_egress(annotations, status)
     needs_status = condition or spread_condition or egress.is_used
-    if not (is_load_balancer or needs_status or spec.get("externalIPs") or widens_range):
+    if not (is_load_balancer or needs_status or spec.external_ips or widens_range):
         return None
-    ingress = (status.get("loadBalancer") or {}).get("ingress") or ()
-    is_local = spec.get("externalTrafficPolicy") == "Local"
-    try:
-        requests = _split(_first_annotation(annotations, _ADDRESS_ANNOTATIONS))
-        # ``loadBalancerIP`` is deprecated, but we still treat it as a request. A Service that comes
-        # from kube-vip has the same address in an annotation too, so duplicates are skipped.
-        if (requested_ip := spec.get("loadBalancerIP")) and requested_ip not in requests:
-            requests.append(requested_ip)
-        pool_annotation = next(filter(annotations.get, _POOL_ANNOTATIONS), POOL_ANNOTATION)
-        unknown_annotations = [
-            name
-            for name in annotations
-            if name.startswith(f"{GROUP}/") and name not in OUR_ANNOTATIONS
-        ]
-        return Service(
-            namespace=metadata["namespace"],
-            name=metadata["name"],
-            uid=metadata.get("uid", ""),
-            version=str(metadata.get("resourceVersion", "")),
-            is_load_balancer=is_load_balancer,
-            created=metadata.get("creationTimestamp") or "",
-            labels=metadata.get("labels") or {},
-            load_balancer_class=spec.get("loadBalancerClass") or "",
-            versions=tuple(_VERSIONS[family] for family in spec.get("ipFamilies") or ("IPv4",)),
-            needs_all=spec.get("ipFamilyPolicy") != "PreferDualStack",
-            ports=frozenset(
-                (port.get("protocol", "TCP"), int(port["port"])) for port in spec.get("ports") or ()
-            ),
-            endpoint_port=int(spec.get("healthCheckNodePort") or 0) if is_local else 0,
-            selector=spec.get("selector") or {},
-            requests=tuple(requests),
-            external_ips=read_addresses(spec.get("externalIPs") or ()),
-            names_kubecarp=not annotations.keys().isdisjoint(OUR_ANNOTATIONS),
-            pool=annotations.get(pool_annotation, ""),
-            pool_annotation=pool_annotation,
-            ignored_annotations=ignored_annotations(annotations, spec),
-            unknown_annotation=min(unknown_annotations, default=""),
-            share=_sharing_key(annotations, requests),
-            wants_to_share=bool(annotations.get(SHARE_ANNOTATION)),
-            spread=annotations.get(SPREAD_ANNOTATION, ""),
-            addresses=tuple(ip_address(entry["ip"]) for entry in ingress if entry.get("ip")),
-            last_text=annotations.get(LAST_ADDRESSES_ANNOTATION, ""),
-            is_foreign=not all(entry.get("ip") for entry in ingress),
-            condition=condition,
-            spread_condition=spread_condition,
-            node_ports=node_ports,
-            has_source_ranges=_has_source_ranges(spec),
-            egress=egress,
-            finalizers=tuple(metadata.get("finalizers") or ()),
-            is_deleted=bool(metadata.get("deletionTimestamp")),
-        )
-    except (KeyError, TypeError, ValueError, AttributeError) as error:
-        raise BadObject(f"a Service cannot be read: {type(error).__name__}: {error}") from error
+    ingress = status.load_balancer.ingress
+    requests = _split(_first_annotation(annotations, _ADDRESS_ANNOTATIONS))
+    # ``loadBalancerIP`` is deprecated, but we still treat it as a request. A Service that comes
+    # from kube-vip has the same address in an annotation too, so duplicates are skipped.
+    if spec.load_balancer_ip and spec.load_balancer_ip not in requests:
+        requests.append(spec.load_balancer_ip)
+    pool_annotation = next(filter(annotations.get, _POOL_ANNOTATIONS), POOL_ANNOTATION)
+    unknown_annotations = [
+        name for name in annotations if name.startswith(f"{GROUP}/") and name not in OUR_ANNOTATIONS
+    ]
+    return Service(
+        namespace=metadata.namespace,
+        name=metadata.name,
+        uid=metadata.uid,
+        version=metadata.resource_version,
+        is_load_balancer=is_load_balancer,
+        created=metadata.creation_timestamp,
+        labels=metadata.labels,
+        load_balancer_class=spec.load_balancer_class,
+        versions=tuple(_VERSIONS[family] for family in spec.ip_families or ("IPv4",)),
+        needs_all=spec.ip_family_policy != "PreferDualStack",
+        ports=frozenset((port.protocol, port.port) for port in spec.ports),
+        endpoint_port=spec.health_check_node_port if spec.external_traffic_policy == "Local" else 0,
+        selector=spec.selector,
+        requests=tuple(requests),
+        external_ips=read_addresses(spec.external_ips),
+        names_kubecarp=not annotations.keys().isdisjoint(OUR_ANNOTATIONS),
+        pool=annotations.get(pool_annotation, ""),
+        pool_annotation=pool_annotation,
+        ignored_annotations=ignored_annotations(annotations, spec),
+        unknown_annotation=min(unknown_annotations, default=""),
+        share=_sharing_key(annotations, requests),
+        wants_to_share=bool(annotations.get(SHARE_ANNOTATION)),
+        spread=annotations.get(SPREAD_ANNOTATION, ""),
+        addresses=tuple(ip_address(entry.ip) for entry in ingress if entry.ip),
+        last_text=annotations.get(LAST_ADDRESSES_ANNOTATION, ""),
+        is_foreign=not all(entry.ip for entry in ingress),
+        condition=condition,
+        spread_condition=spread_condition,
+        node_ports=node_ports,
+        has_source_ranges=_has_source_ranges(spec),
+        egress=egress,
+        finalizers=metadata.finalizers,
+        is_deleted=bool(metadata.deletion_timestamp),
+    )
 
 
 def _sharing_key(annotations: Mapping[str, str], requests: Sequence[str]) -> str:
@@ -289,25 +281,20 @@ def _sharing_key(annotations: Mapping[str, str], requests: Sequence[str]) -> str
     return ""
 
 
-def _read_egress(annotations: Mapping[str, str], conditions: Mapping[str, Any]) -> EgressFields:
-    grant_condition = conditions.get(GRANT_CONDITION, {})
+def _read_egress(annotations: Mapping[str, str], status: k8s.Status) -> EgressFields:
+    grant_condition = status.condition(GRANT_CONDITION)
     return EgressFields(
         enabled=annotations.get(EGRESS_ANNOTATION),
         destinations=annotations.get(EGRESS_DESTINATIONS_ANNOTATION),
-        condition=conditions.get(EGRESS_CONDITION, {}),
+        condition=status.condition(EGRESS_CONDITION),
         grant_condition=grant_condition,
-        grant=Grant.decode_untrusted(grant_condition.get("message", "")),
+        grant=Grant.decode_untrusted(grant_condition.message),
     )
 
 
-def _read_node_ports(spec: Mapping[str, Any]) -> frozenset[int]:
-    ports = [port.get("nodePort") for port in spec.get("ports") or () if isinstance(port, Mapping)]
-    return frozenset(port for port in ports if isinstance(port, int) and port > 0)
-
-
-def _has_source_ranges(spec: Mapping[str, Any]) -> bool:
+def _has_source_ranges(spec: k8s.ServiceSpec) -> bool:
     """Return whether an address family has ranges, and none of them allows every client."""
-    ranges = [text.strip() for text in spec.get("loadBalancerSourceRanges") or ()]
+    ranges = [text.strip() for text in spec.load_balancer_source_ranges]
     ipv4 = [text for text in ranges if ":" not in text]
     ipv6 = [text for text in ranges if ":" in text]
     return any(

@@ -10,6 +10,8 @@ from http import HTTPStatus
 from ipaddress import IPv4Address, IPv6Address
 
 from carp_common.documents.json_types import Json
+from carp_common.documents.schema import salvage
+from carp_common.objects import k8s
 from carp_operator.api.control_plane import ControlPlane, read_cluster_info
 from carp_operator.api.group import read_addresses
 from carp_operator.kube import paths
@@ -27,8 +29,8 @@ _MAX_NAMES = 4
 
 async def find_api_servers(api: Api) -> tuple[str, ...]:
     """Return the API servers' own addresses. Raises ApiError."""
-    endpoints = (await _get_optional(api, paths.api_servers())).get("endpoints") or ()
-    return tuple(address for endpoint in endpoints for address in endpoint["addresses"])
+    endpoints = salvage(k8s.EndpointSlice, await _get_optional(api, paths.api_servers())).endpoints
+    return tuple(address for endpoint in endpoints for address in endpoint.addresses)
 
 
 async def find_control_plane(api: Api, before: ControlPlane) -> ControlPlane:

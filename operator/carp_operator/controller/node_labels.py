@@ -10,6 +10,7 @@ import logging
 import socket
 import time
 
+from carp_common.objects import k8s
 from carp_common.runtime.backoff import Backoff
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget, Written
@@ -98,7 +99,7 @@ class NodeLabels:
             else:
                 self._cache.put(Kind.NODE, node)
                 if self._undone_writes.note(name, labels, time.monotonic()):
-                    await self._report_undone_writes(name, node["metadata"].get("uid", ""))
+                    await self._report_undone_writes(name, k8s.metadata_of(node).uid)
         for target, reason in refused.items():
             self._cache.set_refused(target, reason)
         return errors

@@ -31,9 +31,9 @@ from typing import TypeVar
 
 from carp_common.documents.group_entry import GroupEntry
 from carp_common.documents.json_types import Json
+from carp_common.objects.node import NO_KEYS
 from carp_common.runtime.backoff import Backoff
 from carp_operator.api.group import CarpGroup
-from carp_operator.api.node import NO_KEYS
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget, Written
 from carp_operator.controller.cache import Cache, Kind

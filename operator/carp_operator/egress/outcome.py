@@ -4,8 +4,7 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from carp_common.documents.egress import EgressReason
-from carp_common.status.detour_report import DetourReport
-from carp_common.status.egress_report import EgressReport
+from carp_common.objects.detour_report import DetourReport, EgressReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import ASSIGNED_CONDITION
 from carp_operator.egress.blocks import LAYOUT
@@ -47,7 +46,7 @@ class ServiceReports:
             (name, address): report
             for name, node in world.carp_nodes.items()
             for address in masters
-            if (report := node.detour.egress.get((service, address))) and name in world.nodes
+            if (report := node.detour.egress_at(service, address)) and name in world.nodes
         }
         self.with_pods = {node for (node, _), report in self._reports.items() if report.reason}
         """The nodes that have pods of the Service.
@@ -75,7 +74,7 @@ class ServiceReports:
         reports = [self._reports.get((node, address), _NO_REPORT) for address in self._masters]
         reports = reports or [_NO_REPORT]
         empty = set.intersection(*(set(report.empty_blocks) for report in reports))
-        return max(report.ports_wanted for report in reports), empty
+        return max(report.ports_desired for report in reports), empty
 
     def outcome(self, with_blocks: Container[str], destinations: Sequence[str] = ()) -> Outcome:
         """Return the content of the egress condition: the most urgent problem, or success.
@@ -123,14 +122,14 @@ class ServiceReports:
         """
         carp_nodes = self._world.carp_nodes
         for group in self._groups:
-            unheard = unheard_members(group.status.raw)
+            unheard = unheard_members(group.status)
             for node in sorted(nodes & carp_nodes.keys()):
                 report = carp_nodes[node].groups.get(group.name)
                 if doubt := doubt_about(node, unheard, carp_nodes):
                     yield node, Outcome(EgressReason.PENDING, doubt, has_lasted=node in unheard)
-                elif report and report.conflicting_mac:
+                elif report and (mac := report.address_conflict.mac):
                     message = (
-                        f"another host, with the MAC {report.conflicting_mac}, has an address of "
+                        f"another host, with the MAC {mac}, has an address of "
                         f"CarpGroup {group.name} and may get the replies; remove the address there"
                     )
                     yield node, Outcome(EgressReason.NO_REPLIES, message)

@@ -16,8 +16,8 @@ heartbeat, and no client may be moved for that.
 import math
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
-from typing import Any
 
+from carp_common.objects.group import GroupStatus
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import MemberReason
 
@@ -139,7 +139,7 @@ def find_doubts(
         doubts.append(Doubt.IGNORES_CHANGES)
     if is_unreadable:
         doubts.append(Doubt.UNREADABLE)
-    if carp_node and carp_node.outdated_view:
+    if carp_node and carp_node.status.outdated_view:
         doubts.append(Doubt.OUTDATED_VIEW)
     if has_unready_agent:
         doubts.append(Doubt.AGENT_NOT_READY)
@@ -174,17 +174,16 @@ def has_effect(reason: str, effect: Effect) -> bool:
     return bool(with_effect(doubts, effect))
 
 
-def unheard_members(status: Mapping[str, Any]) -> dict[str, str]:
+def unheard_members(status: GroupStatus) -> dict[str, str]:
     """Return the members that a group's stored status shows as not ready due to a stale report.
 
     The result maps each node to its message. Only the doubts that affect the conditions of Services
     count, which are those with the effect ``SERVICES_OUTDATED``.
     """
     return {
-        member["node"]: member.get("message", "")
-        for member in status.get("members") or ()
-        if not member.get("ready")
-        if has_effect(member.get("reason", ""), Effect.SERVICES_OUTDATED)
+        member.node: member.message
+        for member in status.members
+        if not member.ready and has_effect(member.reason, Effect.SERVICES_OUTDATED)
     }
 
 
@@ -200,5 +199,5 @@ def doubt_about(node: str, unheard: Mapping[str, str], carp_nodes: Mapping[str, 
         and node in carp_nodes
         and Effect.SERVICES_OUTDATED in _EFFECTS[Doubt.OUTDATED_VIEW]
     ):
-        cause = carp_nodes[node].outdated_view
+        cause = carp_nodes[node].status.outdated_view
     return f"its report may be outdated, because {cause}" if cause else ""

@@ -39,9 +39,9 @@ def plan_handover(given: StatusInput, history: GroupHistory, now: float) -> Hand
     # A request that is dated too far in the future is ignored, like an old one.
     remaining_s = HANDOVER_TTL_S - abs(now - _note_request(request, history, now))
     responses = {
-        node: report.handover_refusal
+        node: report.handover.refusal
         for node, report in given.reports.items()
-        if report.handover_id == request.id
+        if report.handover.id == request.id
     }
     # The successor may report before the old master does. If the successor got the request too, it
     # would hand the addresses back.

@@ -21,7 +21,7 @@ def label_changes(
     desired: defaultdict[str, set[str]] = defaultdict(set)
     for group in groups:
         if group.status.master:
-            desired[group.status.master.node].update(map(address_label, group.status.addresses))
+            desired[group.status.master.node].update(map(address_label, group.accepted_addresses))
     removals: list[tuple[str, dict[str, str | None]]] = []
     additions: list[tuple[str, dict[str, str | None]]] = []
     for node in nodes:

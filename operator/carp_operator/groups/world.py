@@ -5,9 +5,9 @@ The module also defines the small value types that the other modules of this pac
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
 
 from carp_common.documents.group_entry import GroupEntry
+from carp_common.objects import k8s
 from carp_operator.api.control_plane import ControlPlane
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Interface, Node
@@ -119,7 +119,7 @@ class World:
     server, and so stop this operator too."""
     first_vhid: int = 1
     last_vhid: int = 255
-    unserved: dict[str, Mapping[str, Any]] = field(default_factory=dict)
+    unserved: dict[str, k8s.Condition] = field(default_factory=dict)
     """The stored condition ``kubecarp.io/Unserved`` of each Service, by namespace/name. A Service
     has that condition only while its clients get no answer."""
     control_plane: ControlPlane = field(default_factory=ControlPlane)

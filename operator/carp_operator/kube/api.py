@@ -30,6 +30,7 @@ from urllib3.util.ssl_ import create_urllib3_context
 
 import kubernetes
 from carp_common.documents.json_types import Json
+from carp_common.objects import k8s
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import FIELD_MANAGER
 from carp_operator.kube.kubeconfig import load_kubeconfig
@@ -277,10 +278,10 @@ class Api:
                 listing.continue_token = ""
                 continue
             listing.items += page.get("items") or ()
-            metadata = page.get("metadata") or {}
-            listing.continue_token = metadata.get("continue") or ""
+            metadata = k8s.metadata_of(page)
+            listing.continue_token = metadata.continue_token
             if not listing.continue_token:
-                listing.version = int(metadata.get("resourceVersion") or 0)
+                listing.version = int(metadata.resource_version or 0)
                 return
 
     def apply(self, path: str, body: Mapping[str, Any]) -> Json:

@@ -13,6 +13,7 @@ from functools import partial
 from typing import TypeVar
 
 from carp_common.documents.json_types import Json
+from carp_common.objects import k8s
 from carp_operator.kube.api import PAGE_SIZE, Api, ApiError
 
 _DEADLINE_S = 10.0
@@ -63,7 +64,7 @@ class AsyncApi:
             request = partial(self.blocking.request, "GET", path, query=dict(query))
             page = await with_retries(partial(self.call, request))
             yield page
-            query["continue"] = page["metadata"].get("continue")
+            query["continue"] = k8s.metadata_of(page).continue_token
             if not query["continue"]:
                 return
 

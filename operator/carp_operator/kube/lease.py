@@ -13,9 +13,11 @@ import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from carp_common.documents.json_types import Json
+from carp_common.documents.schema import salvage
+from carp_common.objects import k8s
 from carp_common.runtime.times import write_time
 from carp_operator.api.names import LEASE_NAME, MARKS_PODS_ANNOTATION, REFUSED_WRITES_ANNOTATION
 from carp_operator.api.refused_writes import WriteTarget, write_annotation
@@ -110,7 +112,7 @@ class Lease:
 
     def _clear_holder(self) -> None:
         current = self._api.get(self._path)
-        if current["spec"].get("holderIdentity") == self._identity:
+        if salvage(k8s.Lease, current).spec.holder_identity == self._identity:
             current["spec"] |= {"holderIdentity": "", "leaseDurationSeconds": 1}
             self._api.replace(self._path, current)
 
@@ -154,11 +156,11 @@ class Lease:
                 "apiVersion": "coordination.k8s.io/v1",
                 "kind": "Lease",
                 "metadata": metadata,
-                "spec": self._spec({}),
+                "spec": self._spec(k8s.LeaseSpec()),
             }
             self._api.create(paths.leases(self._namespace), body)
             return True
-        spec = current.get("spec") or {}
+        spec = salvage(k8s.Lease, current).spec
         if not self._is_free(spec, current["metadata"]["resourceVersion"]):
             return False
         annotations = current["metadata"].setdefault("annotations", {})
@@ -169,21 +171,21 @@ class Lease:
         self._api.replace(self._path, current | {"spec": self._spec(spec)})
         return True
 
-    def _is_free(self, spec: Mapping[str, Any], version: str) -> bool:
-        if spec.get("holderIdentity") in (None, "", self._identity):
+    def _is_free(self, spec: k8s.LeaseSpec, version: str) -> bool:
+        if spec.holder_identity in ("", self._identity):
             return True
         if self._last_change[0] != version:
             self._last_change = (version, time.monotonic())
         unchanged_s = time.monotonic() - self._last_change[1]
-        return unchanged_s > float(spec.get("leaseDurationSeconds", DURATION_S))
+        return unchanged_s > (spec.lease_duration_seconds or DURATION_S)
 
-    def _spec(self, old_spec: Mapping[str, Any]) -> Json:
+    def _spec(self, old_spec: k8s.LeaseSpec) -> Json:
         now = write_time(time.time(), "microseconds")
-        is_ours = old_spec.get("holderIdentity") == self._identity
+        is_ours = old_spec.holder_identity == self._identity
         return {
             "holderIdentity": self._identity,
             "leaseDurationSeconds": DURATION_S,
-            "acquireTime": old_spec.get("acquireTime", now) if is_ours else now,
+            "acquireTime": (old_spec.acquire_time or now) if is_ours else now,
             "renewTime": now,
-            "leaseTransitions": int(old_spec.get("leaseTransitions", 0)) + (not is_ours),
+            "leaseTransitions": old_spec.lease_transitions + (not is_ours),
         }

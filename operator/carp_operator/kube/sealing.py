@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PublicKey
 from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 
 from carp_common.documents.sealed_keys import sealing_context
-from carp_operator.api.node import SealedKeys
+from carp_common.objects.node import SealedKeys
 from carp_operator.groups.plan.keys import NodeKeys
 
 _SUITE = Suite(KEM.X25519, KDF.HKDF_SHA256, AEAD.CHACHA20_POLY1305)

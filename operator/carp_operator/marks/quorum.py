@@ -10,6 +10,8 @@ import random
 from collections.abc import Callable
 from typing import TypeVar
 
+from carp_common.documents.schema import salvage
+from carp_common.objects import k8s
 from carp_operator.api.errors import BadObject
 from carp_operator.api.node import read_carp_node, read_node
 from carp_operator.controller import handlers
@@ -73,7 +75,7 @@ class QuorumCache(VersionedCache):
 
 def _read_votes(body: Body) -> dict[Vote, bool | None] | None:
     """Parse only the part of a CarpNode with the votes. The rest is large and would take long."""
-    detour = (body.get("status") or {}).get("detour")
+    detour = salvage(k8s.CustomObject, body).status.get("detour")
     return votes_of(read_carp_node({"metadata": body["metadata"], "status": {"detour": detour}}))
 
 

@@ -7,6 +7,8 @@ Services.
 from collections.abc import Hashable, Iterable
 from typing import TypeVar
 
+from msgspec import structs
+
 from carp_operator.api.names import (
     EGRESS_CONDITION,
     LAST_ADDRESSES_ANNOTATION,
@@ -80,15 +82,11 @@ def _describe(write: StatusWrite) -> tuple[Hashable, object]:
 
     The timestamp is left out, because it is new whenever the condition was removed.
     """
-    condition = {
-        name: value
-        for name, value in (write.condition or {}).items()
-        if name != "lastTransitionTime"
-    }
+    condition = write.condition and structs.replace(write.condition, last_transition_time="")
     address_fields = (write.addresses, write.last_text) if isinstance(write, ServiceWrite) else ()
-    if isinstance(write, EgressWrite) and write.grant_condition:
-        condition["grant"] = write.grant_condition["message"]
-    return (write.service.key, write.service.uid, type(write)), (condition, address_fields)
+    grant = write.grant_condition if isinstance(write, EgressWrite) else None
+    target = write.service.key, write.service.uid, type(write)
+    return target, (condition, grant and grant.message, address_fields)
 
 
 def _undone_part(write: StatusWrite) -> str:

@@ -11,8 +11,9 @@ address waits for it instead.
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from carp_common.objects.pool import MAX_USED_ADDRESSES
 from carp_operator.api.group import CarpGroup, read_addresses
-from carp_operator.api.pool import MAX_USED_ADDRESSES, CarpPool
+from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.groups.world import World
 from carp_operator.services.pools import Address

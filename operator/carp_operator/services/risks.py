@@ -3,8 +3,8 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
+from carp_common.objects.group_report import GroupReport
 from carp_common.runtime.debouncer import Debouncer
-from carp_common.status.group_report import GroupReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.service import Service
 from carp_operator.groups.doubts import Effect, unaffected_nodes, unheard_members
@@ -64,7 +64,7 @@ class ServiceRisks:
             (master, group.name, f"it has the addresses, but {cause}")
             for group in groups
             if (master := group.status.master.node if group.status.master else "")
-            if (cause := unheard_members(group.status.raw).get(master))
+            if (cause := unheard_members(group.status).get(master))
         ]
         self._warnings = self._warnings.next_round()
         messages = defaultdict(list)
@@ -80,9 +80,9 @@ class ServiceRisks:
 
 def _faults_of(report: GroupReport) -> Iterator[str]:
     """Yield the faults of a member that are also warnings of its CarpGroup."""
-    if report.conflicting_mac:
+    if mac := report.address_conflict.mac:
         yield (
-            f"another host, with the MAC {report.conflicting_mac}, answers for an address of this "
+            f"another host, with the MAC {mac}, answers for an address of this "
             "group; remove the address from that host, or remove it from the pool and run "
             "`kubectl carp reassign` for its Service"
         )

@@ -15,6 +15,7 @@ from typing import Any
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import BadNode
 from carp_common.documents.group_entry import GroupEntry
+from carp_common.objects.node import NO_KEYS
 from carp_protocol.settings.key_case import snake
 
 KeyName = tuple[str, str]
@@ -62,7 +63,7 @@ def groups_without_keys(node: CarpNode, keys: Mapping[KeyName, str]) -> frozense
 
     ``keys`` are the decrypted keys. If decryption has failed, no group is known to have none.
     """
-    if node.spec.get("keys") and not keys:
+    if node.spec.keys != NO_KEYS and not keys:
         return frozenset()
     names = set()
     for group in node.groups:

@@ -7,11 +7,12 @@ IO, and the caller passes in the time.
 
 from collections.abc import Container
 from dataclasses import dataclass
-from typing import Any
 
 from carp_agent.carpnode import CarpNode
+from carp_common.documents.schema import PARSE_ERRORS, read, within_limits
+from carp_common.objects.group_report import HandoverResult
+from carp_common.objects.node import HandoverEntry
 from carp_common.runtime.times import read_time
-from carp_common.status.group_report import GROUP_REPORT
 
 _MAX_AGE_S = 120.0
 """The age above which a request is refused, for example one made while the agent was down."""
@@ -39,21 +40,15 @@ class Handovers:
 
     def __init__(self) -> None:
         self._seen: dict[tuple[str, str], None] = {}
-        self.results: dict[str, dict[str, Any]] = {}
-        """The result of each group's last request, in the format of the status."""
+        self.results: dict[str, HandoverResult] = {}
+        """The result of each group's last request."""
 
     def learn_untrusted(self, node: CarpNode) -> None:
         """Load the results that a previous agent wrote into the status."""
-        groups = node.status.get("groups")
-        for group in groups if isinstance(groups, list) else []:
-            handover = group.get("handover") if isinstance(group, dict) else None
-            if (
-                isinstance(handover, dict)
-                and isinstance(handover.get("id"), str)
-                and isinstance(group.get("name"), str)
-            ):
-                self._remember(group["name"], handover["id"])
-                self.results.setdefault(group["name"], handover)
+        for group in node.status.groups:
+            if group.handover.id:
+                self._remember(group.name, group.handover.id)
+                self.results.setdefault(group.name, group.handover)
 
     def next_untrusted(
         self, node: CarpNode, running: Container[str], now: float
@@ -61,19 +56,17 @@ class Handovers:
         """Return the next new request for a group in ``running``, and mark it as handled."""
         for group in node.groups:
             name = group.get("name")
-            handover = group.get("handover")
-            if not isinstance(handover, dict) or not isinstance(name, str) or name not in running:
+            if "handover" not in group or not isinstance(name, str) or name not in running:
                 continue
-            request_id: object = handover.get("id")
-            to: object = handover.get("to", "")
-            if (
-                not isinstance(request_id, str)
-                or not isinstance(to, str)
-                or (name, request_id) in self._seen
-            ):
+            try:
+                entry = read(HandoverEntry, group["handover"])
+            except PARSE_ERRORS:
                 continue
-            self._remember(name, request_id)
-            requested_at = read_time(handover.get("requestedAt"))
+            if (name, entry.id) in self._seen:
+                continue
+            self._remember(name, entry.id)
+            request = HandoverRequest(name, entry.id, entry.to, entry.force)
+            requested_at = read_time(entry.requested_at)
             # A request without a time could be of any age, so it is skipped.
             if requested_at is None:
                 continue
@@ -81,23 +74,19 @@ class Handovers:
             # expects the address to move.
             age_s = now - requested_at
             if abs(age_s) < _MAX_AGE_S:
-                return HandoverRequest(name, request_id, to, handover.get("force") is True)
+                return request
             direction = "old by" if age_s > 0 else "ahead of"
             reason = (
                 f"the request is {abs(age_s):.0f} s {direction} this node's clock; "
                 "compare it with the operator's"
             )
-            self.done(HandoverRequest(name, request_id, to), reason)
+            self.done(request, reason)
         return None
 
     def done(self, request: HandoverRequest, refusal: str) -> None:
         """Record the result. ``refusal`` is the error message, or empty if the handover started."""
-        result = {
-            "id": request.id,
-            "result": "Refused" if refusal else "Started",
-            "message": refusal,
-        }
-        self.results[request.group] = GROUP_REPORT.fields["handover"].write(result)
+        result = "Refused" if refusal else "Started"
+        self.results[request.group] = within_limits(HandoverResult(request.id, result, refusal))
 
     def _remember(self, group: str, request_id: str) -> None:
         self._seen[group, request_id] = None

@@ -27,9 +27,7 @@ class KeyChain:
 
     def open_untrusted(self, node: CarpNode) -> Mapping[KeyName, str]:
         """Return the decrypted keys of ``node``. Raises OSError if the key pair cannot be used."""
-        keys = node.spec.get("keys")
-        sealed = keys.get("sealed") if isinstance(keys, dict) else None
-        sealed = sealed if isinstance(sealed, str) else ""
+        sealed = node.spec.keys.sealed
         if sealed != self._sealed or not self.public_key:
             self._decrypt_untrusted(node.name, sealed)
         return self._keys

@@ -17,7 +17,7 @@ A needless move of the addresses resets clients, so three rules limit what a fau
 """
 
 from collections.abc import Callable, Container
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -177,10 +177,10 @@ def _route_sample(pods: frozenset[Backend], facts: Facts) -> list[Backend]:
 
 def with_demotions(node: CarpNode, faulty: Container[str]) -> CarpNode:
     """Return the CarpNode with a demotion in the entry of each of the ``faulty`` groups."""
-    groups = [
+    groups = tuple(
         _demoted(group) if str(group.get("name")) in faulty else group for group in node.groups
-    ]
-    return node if groups == node.groups else replace(node, spec=node.spec | {"groups": groups})
+    )
+    return node if groups == node.groups else node.with_groups(groups)
 
 
 def _demoted(group: GroupEntry) -> GroupEntry:

@@ -15,7 +15,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_net
 from typing import NamedTuple
 
 from carp_agent.errors import BadResponse
-from carp_common.status.fields import PARSE_ERRORS
+from carp_common.documents.schema import PARSE_ERRORS
 
 _RETRY_S = 10.0
 _TIMEOUT_S = 2.0

@@ -15,7 +15,7 @@ died loses the addresses. The change is part of the sidecar's file, and outlasts
 
 import contextlib
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from typing import NamedTuple
 
@@ -28,7 +28,7 @@ from carp_common.documents.outdated import (
     ENDPOINT_CHECK_PERIOD,
     SERVICE_CHECK_DEMOTION,
 )
-from carp_common.status.fields import PARSE_ERRORS
+from carp_common.documents.schema import PARSE_ERRORS
 
 Address = IPv4Address | IPv6Address
 
@@ -112,7 +112,7 @@ def with_changes(node: CarpNode, changes: Changes) -> CarpNode:
     if not changes:
         return node
     groups = [_changed(group, changes) for group in node.groups]
-    return replace(node, spec=node.spec | {"groups": groups})
+    return node.with_groups(groups)
 
 
 def _changed(group: GroupEntry, changes: Changes) -> GroupEntry:

@@ -13,7 +13,7 @@ from carp_agent.node_checks.outdated import (
     OutdatedGroups,
     read_group_untrusted,
 )
-from carp_common.status.fields import PARSE_ERRORS
+from carp_common.documents.schema import PARSE_ERRORS
 from carp_common.status.sidecar import SidecarStatus
 
 _REVIEW_S = 0.5

@@ -25,8 +25,9 @@ minutes.
 import math
 import random
 
-from carp_agent.report.status_changes import ChangeKind, Status, classify
+from carp_agent.report.status_changes import ChangeKind, classify
 from carp_common.documents.large_clusters import LONGEST_TURN_S, SMALL_CLUSTER_NODES
+from carp_common.objects.node import NodeStatus
 
 _BUDGET_BYTES_PER_S = 70_000
 """The rate limit for the deferred reports of all nodes together.
@@ -93,8 +94,8 @@ class Pacer:
 
     def report_at(
         self,
-        latest: Status,
-        written: Status,
+        latest: NodeStatus,
+        written: NodeStatus,
         now: float,
         *,
         node: str,
@@ -135,7 +136,7 @@ class Pacer:
         slot_at = self._period_began_at + offset_s
         return slot_at if slot_at >= earliest else slot_at + round_s
 
-    def _is_urgent(self, latest: Status, written: Status, now: float) -> bool:
+    def _is_urgent(self, latest: NodeStatus, written: NodeStatus, now: float) -> bool:
         """Return whether the change may be reported without waiting for the node's slot."""
         is_recent = now < self._written_at + _CORRECTION_S
         kind = classify(latest, written, marks_pods=self.marks_pods, is_recent=is_recent)

@@ -11,9 +11,7 @@ does not count.
 
 from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
-from carp_agent.report.build import reported_groups
 from carp_agent.report.reporter import Reporter
-from carp_common.status.codes import Code
 
 _NO_ANSWER = "the API server has not answered yet"
 
@@ -35,7 +33,7 @@ class Readiness:
         self._has_answer = True
         self._node = node
         if node and self.waits_for:
-            self._former_groups |= reported_groups(node.status)
+            self._former_groups |= {report.name for report in node.status.groups}
 
     def review(self, rollout: Rollout, reporter: Reporter) -> None:
         """Bring ``waits_for`` up to date."""
@@ -48,7 +46,7 @@ class Readiness:
             return _NO_ANSWER
         if reporter.document is None:
             return "the sidecar does not answer"
-        detour_runs = reporter.detour and reporter.detour.get("reasonCode") != Code.NOT_RUNNING
+        detour_runs = reporter.detour.reported and not reporter.detour.hangs
         if self._has_detour and not detour_runs:
             return "the detour has not started"
         if self._node is None:

@@ -15,20 +15,24 @@ apply would keep those that another manager once wrote.
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+
+from msgspec import structs
 
 from carp_agent import __version__
 from carp_agent.apply.rollout import RetryTimer, Rollout
 from carp_agent.carpnode import PATH, CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.kube.kubeapi import Connection
-from carp_agent.report.build import StatusInput, build_untrusted, reported_faults, unreadable_status
+from carp_agent.report.build import StatusInput, build_untrusted, unreadable_status
 from carp_agent.report.gateways import Gateways
 from carp_agent.report.heartbeat import Heartbeat
 from carp_agent.report.pacing import Pacer, round_of_turns_s
 from carp_agent.view.view_file import ViewStatus
+from carp_common.documents import schema
+from carp_common.objects.detour_report import NO_DETOUR, DetourReport
+from carp_common.objects.group_report import HandoverResult
+from carp_common.objects.node import HeartbeatReport, NodeStatus
 from carp_common.runtime.logged_warnings import WarningStatus
-from carp_common.status.detour import DetourFields
 from carp_common.status.sidecar import ConfigStatus, SidecarStatus
 
 _RETRY_S = (0.2, 30.0)
@@ -47,14 +51,14 @@ class Report:
 
     name: str
     uid: str
-    status: dict[str, Any]
+    status: NodeStatus
 
 
 def write(connection: Connection, report: Report) -> ApiError | None:
     """Replace the status of the CarpNode. Returns the error if that fails, and None otherwise."""
     patch = [
         {"op": "test", "path": "/metadata/uid", "value": report.uid},
-        {"op": "add", "path": "/status", "value": report.status},
+        {"op": "add", "path": "/status", "value": schema.write(report.status)},
     ]
     try:
         connection.request(
@@ -82,12 +86,12 @@ class Reporter:
 
     def __init__(self, *, marks_pods: bool = False) -> None:
         self._uid = ""
-        self._latest: dict[str, Any] = {}
+        self._latest = NodeStatus()
         """The status that was built last."""
         self._inputs: StatusInput | None = None
-        self._from_inputs: dict[str, Any] = {}
+        self._from_inputs = NodeStatus()
         """The part of ``_latest`` that was built from ``_inputs``."""
-        self._written: dict[str, Any] | None = None
+        self._written: NodeStatus | None = None
         """The status that the API server has, as far as we know, without its heartbeat."""
         self._heartbeat_at = -math.inf
         self._heartbeat = Heartbeat(groups=0, nodes=0, size_bytes=0)
@@ -111,7 +115,7 @@ class Reporter:
         self.kube_proxy_port = 0
         """The port at which kube-proxy has answered, or 0 if it has not."""
         self.kube_proxy_needs_ipv6 = False
-        self.detour: DetourFields = {}
+        self.detour = NO_DETOUR
         """The status of ``carp-detour``, which detects dead nodes. Empty if this node runs none."""
         self.view = ViewStatus()
         """The state of the agent's copy of the Services and their pods."""
@@ -152,7 +156,7 @@ class Reporter:
         self.absent = document is None
         self.gateways.refresh()
 
-    def receive_detour(self, status: DetourFields) -> None:
+    def receive_detour(self, status: DetourReport) -> None:
         """Store the detour's status. A change in the unresponsive hosts cancels any backoff."""
         if _unresponsive_hosts(status) != _unresponsive_hosts(self.detour):
             self._retry.reset()
@@ -190,7 +194,9 @@ class Reporter:
         recreated, we continue from our own latest status.
         """
         if self.forwarding_faults is None:
-            self.forwarding_faults = reported_faults(node.status)
+            self.forwarding_faults = {
+                one.name: one.forwarding_fault for one in node.status.groups if one.forwarding_fault
+            }
         if node.uid != self._uid:
             self._retry.reset()
             self._latest = self._latest if self._uid else _without_heartbeat(node.status)
@@ -203,7 +209,7 @@ class Reporter:
     def next_untrusted(
         self,
         rollout: Rollout,
-        handovers: Mapping[str, dict[str, Any]],
+        handovers: Mapping[str, HandoverResult],
         public_key: str,
         time: str,
         now: float,
@@ -221,7 +227,7 @@ class Reporter:
         # interface. So a new node holds back its first report while the sidecar listens for the
         # VHIDs of foreign routers.
         is_listening = self.document and self.document.get("listening_s")
-        is_new = not node.groups and not self._latest.get("interfaces")
+        is_new = not node.groups and not self._latest.interfaces
         if is_listening and is_new:
             return None
         generation = rollout.running_generation(self.config)
@@ -243,25 +249,25 @@ class Reporter:
             forwarding_faults=self.forwarding_faults or {},
             parked=self._parked,
             logged_warnings=self.logged_warnings,
-            omit_master_of=node.omit_master_of,
+            omit_master_of=frozenset(node.spec.omit_master_of),
         )
         # In a roll call, the operator asks for a fresh report, and we answer by echoing its number.
         # The last status of a sidecar that hangs may say Master. So we answer a roll call only when
         # the sidecar runs this generation, or when we can report why it does not.
         may_answer = generation == node.generation or self.absent or rollout.problems
-        roll_call = (node.spec if may_answer else self._latest).get("rollCall", 0)
+        roll_call = node.spec.roll_call if may_answer else self._latest.roll_call or 0
         # Rebuild the status only if an input has changed. Often none has, as when the watch
         # delivers our own report.
         if inputs != self._inputs:
             self._from_inputs = build_untrusted(inputs, self._latest)
             self._inputs = inputs
-        self._latest = self._from_inputs | {"rollCall": roll_call}
-        if self.kube_proxy_port:
-            self._latest["kubeProxyPort"] = self.kube_proxy_port
-        if self.kube_proxy_needs_ipv6:
-            self._latest["kubeProxyNeedsIpv6"] = True
-        if self.detour:
-            self._latest["detour"] = self.detour
+        self._latest = structs.replace(
+            self._from_inputs,
+            roll_call=roll_call,
+            kube_proxy_port=self.kube_proxy_port,
+            kube_proxy_needs_ipv6=self.kube_proxy_needs_ipv6,
+            detour=self.detour,
+        )
         self._paced_until = self._pace(node, now)
         if now < self.due:
             return None
@@ -275,7 +281,7 @@ class Reporter:
             return 0.0
         return self.pacer.report_at(
             self._latest,
-            self._written or {},
+            self._written or NodeStatus(),
             now,
             node=node.name,
             round_s=round_of_turns_s(self.node_count, self._size_bytes),
@@ -291,12 +297,12 @@ class Reporter:
         # the next one.
         if accepted and is_recent and _without_heartbeat(accepted.status) == self._latest:
             return accepted
-        groups = len(self._latest.get("groups", ()))
+        groups = len(self._latest.groups)
         self._heartbeat = Heartbeat(
             groups=groups, nodes=self.node_count, size_bytes=self._size_bytes
         )
-        heartbeat = {"time": time, "periodSeconds": self._heartbeat.period_s}
-        return Report(node.name, node.uid, self._latest | {"heartbeat": heartbeat})
+        heartbeat = HeartbeatReport(time, self._heartbeat.period_s)
+        return Report(node.name, node.uid, structs.replace(self._latest, heartbeat=heartbeat))
 
     def ended(
         self, report: Report, error: ApiError | None, now: float, *, has_timed_out: bool = False
@@ -335,7 +341,7 @@ class Reporter:
     @property
     def has_new_verdict(self) -> bool:
         """Whether the detour's set of unresponsive hosts differs from that in the stored status."""
-        written = (self._written or {}).get("detour", {})
+        written = self._written.detour if self._written else NO_DETOUR
         return _unresponsive_hosts(self.detour) != _unresponsive_hosts(written)
 
     @property
@@ -345,20 +351,12 @@ class Reporter:
         return max(self._heartbeat_at, earliest) if self.settled else earliest
 
 
-def _without_heartbeat(status: Mapping[str, Any]) -> dict[str, Any]:
-    return {key: value for key, value in status.items() if key != "heartbeat"}
+def _without_heartbeat(status: NodeStatus) -> NodeStatus:
+    return structs.replace(status, heartbeat=None)
 
 
-def _unresponsive_hosts(detour: DetourFields) -> dict[str, str]:
-    """Return the state of each unresponsive host in a status of the detour.
-
-    Anyone may have edited the stored status, so a malformed one gives none.
-    """
-    try:
-        return {
-            host["name"]: host["state"]
-            for host in detour["avoidedHosts"]
-            if host["state"] in ("Silent", "Dead")
-        }
-    except (KeyError, TypeError):
-        return {}
+def _unresponsive_hosts(detour: DetourReport) -> dict[str, str]:
+    """Return the state of each unresponsive host in a status of the detour."""
+    return {
+        host.name: host.state for host in detour.avoided_hosts if host.state in ("Silent", "Dead")
+    }

@@ -7,10 +7,10 @@ if a later status of the sidecar still shows it.
 
 import math
 
+from carp_common.documents.schema import PARSE_ERRORS
+from carp_common.objects.group_report import ClientListState
 from carp_common.runtime.debouncer import Debouncer
 from carp_common.status.codes import Code
-from carp_common.status.fields import PARSE_ERRORS
-from carp_common.status.group_report import ClientListState
 from carp_common.status.sidecar import ClientListStatus, ConfirmedClientList, SidecarStatus
 
 _CONFIRM_S = 4.0

@@ -9,23 +9,25 @@ from typing import Any
 from carp_agent.view.services import Service, Slice
 from carp_common.documents.detour_view import address_length
 from carp_common.documents.egress import NO_ADDRESS, Egress
+from carp_common.documents.schema import read
+from carp_common.objects import k8s
+from carp_common.objects.group import GroupSpec
 
 _EVERYWHERE = "0.0.0.0/0", "::/0"
 
 
-def node_networks_untrusted(body: Any) -> tuple[str, ...]:
+def node_networks_untrusted(node: k8s.Node) -> tuple[str, ...]:
     """Return all addresses of a Node, and the networks of its pods."""
-    pods = body.get("spec", {}).get("podCIDRs") or ()
-    networks = [str(ip_network(text, strict=False)) for text in pods]
-    for entry in body.get("status", {}).get("addresses") or ():
+    networks = [str(ip_network(text, strict=False)) for text in node.spec.pod_cidrs]
+    for entry in node.status.addresses:
         with contextlib.suppress(ValueError):  # The list has host names too.
-            networks.append(str(ip_address(entry["address"])))
+            networks.append(str(ip_address(entry.address)))
     return tuple(networks)
 
 
 def group_addresses_untrusted(body: Any) -> tuple[str, ...]:
     """Return the addresses of a CarpGroup."""
-    return tuple(str(ip_interface(text).ip) for text in body["spec"]["addresses"])
+    return tuple(str(ip_interface(text).ip) for text in read(GroupSpec, body["spec"]).addresses)
 
 
 def egress_entries(services: Mapping[str, Service], slices: Iterable[Slice]) -> Iterator[Egress]:

@@ -26,6 +26,9 @@ from carp_common.documents.detour_view import (
     Spread,
 )
 from carp_common.documents.egress import GRANT_CONDITION, Grant
+from carp_common.documents.schema import read
+from carp_common.objects import k8s
+from carp_common.objects.group import GroupSpec, GroupSpread
 from carp_protocol.settings.durations import parse_limit_s
 
 _ASSIGNED_CONDITION = "kubecarp.io/AddressAssigned"
@@ -103,48 +106,28 @@ class _Pod(NamedTuple):
     """The zones that should prefer this pod."""
 
 
-def read_node_untrusted(body: Any) -> Host:
+def read_node_untrusted(node: k8s.Node) -> Host:
     """Return the name, InternalIPs and readiness of a Node."""
-    status = body.get("status", {})
-    addresses = tuple(
-        str(ip_address(entry["address"]))
-        for entry in status.get("addresses") or ()
-        if entry["type"] == "InternalIP"
-    )
-    return Host(
-        body["metadata"]["name"],
-        addresses,
-        _condition_untrusted(body, "Ready").get("status") == "True",
-    )
+    is_ready = node.status.condition("Ready").status == "True"
+    return Host(node.metadata.name, _canonical(node.status.internal_ips), is_ready)
 
 
 def read_group_untrusted(body: Any) -> Spread:
     """Return the addresses of a CarpGroup that are spread over several nodes, and those nodes."""
-    spread = body["status"]["spread"]
-    whole = tuple(str(ip_address(text)) for text in spread.get("addresses", ()))
-    tcp_only = tuple(str(ip_address(text)) for text in spread.get("tcpAddresses", ()))
-    return Spread(whole + tcp_only, tuple(sorted(set(map(str, spread.get("nodes", ()))))), tcp_only)
+    spread = read(GroupSpread, body["status"]["spread"])
+    nodes = tuple(sorted(set(spread.nodes)))
+    return Spread(_canonical(spread.all_addresses), nodes, _canonical(spread.tcp_addresses))
 
 
 def read_reset_after_untrusted(body: Any) -> tuple[tuple[str, float], ...]:
     """Return each address of a CarpGroup with the group's ``resetAfter`` in seconds."""
-    limit_s = parse_limit_s(body["spec"]["resetAfter"])
-    return tuple((str(ip_address(text)), limit_s) for text in body["spec"]["addresses"])
+    spec = read(GroupSpec, body["spec"])
+    limit_s = parse_limit_s(spec.reset_after)
+    return tuple((address, limit_s) for address in _canonical(spec.addresses))
 
 
-def _condition_untrusted(body: Any, kind: str) -> Any:
-    """Return the status condition of this type, or an empty dict."""
-    conditions = body.get("status", {}).get("conditions") or ()
-    return next((condition for condition in conditions if condition["type"] == kind), {})
-
-
-def _is_assigned_untrusted(body: Any) -> bool:
-    """Return whether the load balancer addresses of a Service come from kubecarp.
-
-    We check only whether our condition is present, because it can be ``False`` while the Service
-    keeps its address. The operator removes the condition if another program owns the address.
-    """
-    return bool(_condition_untrusted(body, _ASSIGNED_CONDITION))
+def _canonical(addresses: Iterable[str]) -> tuple[str, ...]:
+    return tuple(str(ip_address(text)) for text in addresses)
 
 
 def read_service_untrusted(body: Any) -> Service:
@@ -152,52 +135,50 @@ def read_service_untrusted(body: Any) -> Service:
 
     The detour must not serve any others.
     """
-    spec = body["spec"]
-    internal_local = spec.get("internalTrafficPolicy") == "Local"
-    external_local = spec.get("externalTrafficPolicy") == "Local"
+    service = read(k8s.Service, body)
+    spec, status = service.spec, service.status
+    internal_local = spec.internal_traffic_policy == "Local"
+    external_local = spec.external_traffic_policy == "Local"
     # A headless Service has the word "None" instead of an address.
-    cluster_ips = [ip_address(text) for text in spec.get("clusterIPs") or () if text != "None"]
+    cluster_ips = [ip_address(text) for text in spec.cluster_ips if text != "None"]
     if not cluster_ips:
         # kube-proxy ignores such a Service, even if it has external addresses.
         return Service((), (), False)
     addresses = [Address(address.packed, False, internal_local) for address in cluster_ips]
     addresses += [
-        Address(ip_address(text).packed, True, external_local)
-        for text in spec.get("externalIPs") or ()
+        Address(ip_address(text).packed, True, external_local) for text in spec.external_ips
     ]
     ranges = [
         _unmapped(ip_network(text.strip(), strict=False))
-        for text in spec.get("loadBalancerSourceRanges") or ()
+        for text in spec.load_balancer_source_ranges
     ]
     assigned = []
-    for address in _balancer_addresses_untrusted(body):
+    for address in _balancer_addresses_untrusted(status):
         # The source ranges apply only to the addresses of a load balancer.
         sources = tuple(network for network in ranges if network.version == address.version)
         addresses.append(Address(address.packed, True, external_local, sources))
-        if _is_assigned_untrusted(body):
+        # We check only whether our condition is present, because it can be ``False`` while the
+        # Service keeps its address. The operator removes it if another program owns the address.
+        if status.condition(_ASSIGNED_CONDITION):
             assigned.append((address.packed, str(address)))
     # kube-proxy serves an IP version only if the Service has a ClusterIP of it.
     address_lengths = {len(address.packed) for address in cluster_ips}
     proxied = tuple(address for address in addresses if len(address.packed) in address_lengths)
     return Service(
         proxied,
-        _ports_untrusted(spec),
-        spec.get("sessionAffinity") == "ClientIP",
+        _ports_untrusted(spec.ports),
+        spec.session_affinity == "ClientIP",
         tuple(assigned),
-        Grant.decode_untrusted(_condition_untrusted(body, GRANT_CONDITION).get("message", "")),
-        body.get("metadata", {}).get("creationTimestamp") or "",
-        bool(spec.get("selector")),
+        Grant.decode_untrusted(status.condition(GRANT_CONDITION).message),
+        service.metadata.creation_timestamp,
+        bool(spec.selector),
     )
 
 
-def _balancer_addresses_untrusted(body: Any) -> list[IPv4Address | IPv6Address]:
+def _balancer_addresses_untrusted(status: k8s.ServiceStatus) -> list[IPv4Address | IPv6Address]:
     """Return the load balancer's IPs, except with ``ipMode: Proxy``, which kube-proxy ignores."""
-    ingresses = body.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
-    return [
-        ip_address(ingress["ip"])
-        for ingress in ingresses
-        if ingress.get("ip") and ingress.get("ipMode", "VIP") == "VIP"
-    ]
+    ingresses = status.load_balancer.ingress
+    return [ip_address(one.ip) for one in ingresses if one.ip and one.ip_mode == "VIP"]
 
 
 def _unmapped(network: IPv4Network | IPv6Network) -> IPv4Network | IPv6Network:
@@ -209,63 +190,51 @@ def _unmapped(network: IPv4Network | IPv6Network) -> IPv4Network | IPv6Network:
 
 def read_slice_untrusted(node: str, body: Any) -> Slice:
     """Summarize an EndpointSlice. ``node`` is the name of the node on which we run."""
-    if body["addressType"] not in ("IPv4", "IPv6"):
+    stored = read(k8s.EndpointSlice, body)
+    if stored.address_type not in ("IPv4", "IPv6"):
         raise ValueError("kube-proxy ignores names, also those that look like an address")
+    if not stored.service:
+        raise ValueError("the slice belongs to no Service")
     pods = []
     own_zone = ""
-    for endpoint in body.get("endpoints") or ():
-        conditions = endpoint.get("conditions", {})
-        hints = endpoint.get("hints", {})
-        if endpoint.get("nodeName") == node:
-            own_zone = endpoint.get("zone", own_zone)
-        ready = conditions.get("ready", True)
+    for endpoint in stored.endpoints:
+        conditions = endpoint.conditions
+        if endpoint.node_name == node:
+            own_zone = endpoint.zone or own_zone
         # If no pod is ready, kube-proxy falls back on terminating pods that still serve.
-        serves_while_terminating = conditions.get("serving", True) and conditions.get("terminating")
-        if ready or serves_while_terminating:
+        if conditions.ready or (conditions.serving and conditions.terminating):
             # kube-proxy uses only the first address of an endpoint.
-            address = ip_address(endpoint["addresses"][0])
-            for_nodes = [hint["name"] for hint in hints.get("forNodes", ())]
-            for_zones = [hint["name"] for hint in hints.get("forZones", ())]
-            pods.append(
-                _Pod(
-                    address.packed.hex(), endpoint.get("nodeName", ""), ready, for_nodes, for_zones
-                )
-            )
-    metadata = body["metadata"]
-    service = f"{metadata['namespace']}/{metadata['labels']['kubernetes.io/service-name']}"
-    selected = list(_selected_untrusted(body))
+            address = ip_address(endpoint.addresses[0]).packed.hex()
+            for_nodes = [hint.name for hint in endpoint.hints.for_nodes]
+            for_zones = [hint.name for hint in endpoint.hints.for_zones]
+            pods.append(_Pod(address, endpoint.node_name, conditions.ready, for_nodes, for_zones))
+    selected = list(_selected_untrusted(stored))
     return Slice(
-        service,
-        _ports_untrusted(body),
+        f"{stored.metadata.namespace}/{stored.service}",
+        _ports_untrusted(stored.ports),
         json.dumps(pods, separators=(",", ":")),
         own_zone,
-        selected_here=tuple(str(ip_address(text)) for host, text in selected if host == node),
+        selected_here=_canonical(text for host, text in selected if host == node),
         selected_on=tuple(sorted({sys.intern(host) for host, _ in selected})),
     )
 
 
-def _selected_untrusted(body: Any) -> Iterator[tuple[str, str]]:
+def _selected_untrusted(stored: k8s.EndpointSlice) -> Iterator[tuple[str, str]]:
     """Yield the node and address of each endpoint that Kubernetes has derived from a selector.
 
     A slice that a user has written could name the pods of another namespace.
     """
-    metadata = body["metadata"]
-    if metadata["labels"].get("endpointslice.kubernetes.io/managed-by") != _SLICE_CONTROLLER:
+    metadata = stored.metadata
+    if metadata.labels.get("endpointslice.kubernetes.io/managed-by") != _SLICE_CONTROLLER:
         return
-    for endpoint in body.get("endpoints") or ():
-        is_own_pod = endpoint.get("targetRef", {}).get("namespace") == metadata["namespace"]
-        if is_own_pod and endpoint.get("nodeName"):
-            yield endpoint["nodeName"], endpoint["addresses"][0]
+    for endpoint in stored.endpoints:
+        if endpoint.target_ref.namespace == metadata.namespace and endpoint.node_name:
+            yield endpoint.node_name, endpoint.addresses[0]
 
 
-def _ports_untrusted(parent: Any) -> tuple[Port, ...]:
-    ports = (port for port in parent.get("ports") or () if 0 < port.get("port", 0) <= 0xFFFF)
-    return _intern(
-        tuple(
-            Port(port.get("name", ""), PROTOCOLS[port.get("protocol", "TCP")], port["port"])
-            for port in ports
-        )
-    )
+def _ports_untrusted(ports: Iterable[k8s.Port]) -> tuple[Port, ...]:
+    valid = (port for port in ports if 0 < port.port <= 0xFFFF)
+    return _intern(tuple(Port(port.name, PROTOCOLS[port.protocol], port.port) for port in valid))
 
 
 @lru_cache
@@ -416,12 +385,11 @@ def _skip_reason(port: Port, *, lacks_zone: bool) -> SkipReason | None:
     return None
 
 
-def network_problem_untrusted(node: Any) -> str:
+def network_problem(node: k8s.Node) -> str:
     """Return a message if a Node's conditions say that its pod network is not ready, or else ""."""
-    for condition in node.get("status", {}).get("conditions") or ():
-        state = condition.get("type"), condition.get("status")
-        if state == ("NetworkUnavailable", "True"):
-            return "the Node has the condition NetworkUnavailable"
-        if state == ("Ready", "False") and "NetworkReady=false" in condition.get("message", ""):
-            return "the kubelet reports that the pod network is not ready"
+    if node.status.condition("NetworkUnavailable").status == "True":
+        return "the Node has the condition NetworkUnavailable"
+    ready = node.status.condition("Ready")
+    if ready.status == "False" and "NetworkReady=false" in ready.message:
+        return "the kubelet reports that the pod network is not ready"
     return ""

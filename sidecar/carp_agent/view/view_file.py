@@ -36,7 +36,7 @@ from carp_agent.view.services import (
     Slice,
     endpoints_by_address,
     frontends,
-    network_problem_untrusted,
+    network_problem,
     pod_count,
     read_group_untrusted,
     read_node_untrusted,
@@ -59,6 +59,7 @@ from carp_common.documents.detour_view import (
     encode_frontend,
 )
 from carp_common.documents.egress import Egress
+from carp_common.objects import k8s
 from carp_common.runtime.logs import Log
 
 # The API path and the label selector of each watch.
@@ -208,10 +209,11 @@ class ViewFile:
         self._changed.set()
 
     def _read_node_untrusted(self, body: Any) -> tuple[Host, tuple[str, ...]]:
-        host = read_node_untrusted(body)
+        node = k8s.read_object(k8s.Node, body)
+        host = read_node_untrusted(node)
         if host.name == self._node:
-            self.network_problem = network_problem_untrusted(body)
-        return host, node_networks_untrusted(body)
+            self.network_problem = network_problem(node)
+        return host, node_networks_untrusted(node)
 
     def _ensure_watch(self, name: str, run: Callable[[threading.Event], None]) -> None:
         """Start a watch on first use, so that clusters that do not need it do not pay for it."""

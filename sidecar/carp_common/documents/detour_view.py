@@ -17,7 +17,7 @@ from collections import defaultdict
 from enum import IntEnum, StrEnum
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from carp_common.documents.egress import Egress
 
@@ -27,9 +27,6 @@ STATUS_FILE = "status.json"
 
 The agent copies the status to the CarpNode, the Kubernetes resource for this node.
 """
-WITHOUT_RULES: Final = "withoutRules"
-"""A field of that file for the agent alone, which may not read the firewall: the address lengths of
-the families in which kube-proxy's rules are missing."""
 SLOTS = 512
 """The number of hash buckets ("slots") into which the clients of a spread address are divided.
 

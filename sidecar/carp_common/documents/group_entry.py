@@ -6,7 +6,7 @@ are settings that both programs pass on without looking at them, and that
 Nothing checks the types at run time, so the agent validates what it reads.
 """
 
-from typing import Any, NotRequired, TypedDict
+from typing import Any, TypedDict
 
 
 class EntryAuthentication(TypedDict, total=False):
@@ -43,15 +43,6 @@ class EntryCheck(TypedDict, total=False):
     httpGet: dict[str, Any]
 
 
-class EntryHandover(TypedDict):
-    """A handover that the master has to carry out once."""
-
-    id: str
-    requestedAt: str
-    to: NotRequired[str]
-    force: NotRequired[bool]
-
-
 class GroupEntry(TypedDict, total=False):
     """The configuration of one group for one node."""
 
@@ -70,4 +61,5 @@ class GroupEntry(TypedDict, total=False):
     loneUnicast: bool
     authentication: EntryAuthentication
     healthChecks: list[EntryCheck]
-    handover: EntryHandover
+    handover: dict[str, Any]
+    """A ``HandoverEntry`` of ``carp_common.objects.node``."""

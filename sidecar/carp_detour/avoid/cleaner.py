@@ -6,7 +6,7 @@ from collections.abc import Callable
 from carp_common.documents.detour_view import View
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.status.detour import DetourFields
+from carp_common.objects.detour_report import NO_DETOUR, DetourReport
 from carp_detour.avoid import translation_rules as rules
 from carp_detour.avoid.translation import Plan, Target, stale_flows
 from carp_detour.kernel.access import Kernel
@@ -48,9 +48,9 @@ class ConnectionCleaner:
             self._delete(stale_flows(before.translated, view))
         self._cleaned = plan
 
-    def status(self) -> DetourFields:
+    def status(self) -> DetourReport:
         """Return nothing, because the translator reports the plan."""
-        return {}
+        return NO_DETOUR
 
     def close(self, view: View | None) -> None:  # noqa: ARG002
         """Close the connection to the kernel."""

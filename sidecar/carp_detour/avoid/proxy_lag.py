@@ -11,7 +11,7 @@ import time
 from ipaddress import ip_address
 
 from carp_common.documents.detour_view import Rank, SkipReason, View
-from carp_common.status.detour import DetourFields
+from carp_common.objects.detour_report import NO_DETOUR, DetourReport
 from carp_detour.avoid.proxy_pods import ProxyReader
 from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.liveness.snapshot import HostSnapshot
@@ -60,17 +60,17 @@ class ProxyLag:
                 if now - self._sought_since.get(pod, now) >= _MAX_LAG_S
             )
 
-    def status(self) -> DetourFields:
+    def status(self) -> DetourReport:
         """Name one pod that kube-proxy lacks."""
         if not self._overdue:
-            return {}
+            return NO_DETOUR
         pod = min(self._overdue)
-        return {
-            "outdatedProxy": (
+        return DetourReport(
+            outdated_proxy=(
                 f"its kube-proxy is out of date, and lacks the ready pod {ip_address(pod)} of "
                 f"{self._services[pod]}; check that it reaches the API server, or restart it"
             )
-        }
+        )
 
     def close(self, view: View | None) -> None:
         """Do nothing, because this part has no rules."""

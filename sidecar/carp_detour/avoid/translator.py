@@ -10,7 +10,7 @@ import time
 from carp_common.documents.detour_view import Frontend, View
 from carp_common.kernel import conntrack
 from carp_common.kernel.nft_decoding import read_elements
-from carp_common.status.detour import DetourFields
+from carp_common.objects.detour_report import DetourReport, SkippedService
 from carp_detour.avoid import translation_rules as rules
 from carp_detour.avoid.cleaner import ConnectionCleaner
 from carp_detour.avoid.proxy_pods import ProxyReader
@@ -78,16 +78,14 @@ class Translator:
         if self._cleans:
             self.cleaner.renew()
 
-    def status(self) -> DetourFields:
+    def status(self) -> DetourReport:
         """Return how many Services are translated, and which ones cannot be."""
         skipped = dict(self.plan.skipped).items()
-        status: DetourFields = {
-            "translatedServices": len({frontend.service for frontend in self.plan.translated}),
-            "skippedServices": [{"name": name, "reason": reason.value} for name, reason in skipped],
-        }
-        if self._lacks_fib and self.plan.translated:
-            status["problems"] = [_NO_FIB]
-        return status
+        return DetourReport(
+            translated_services=len({frontend.service for frontend in self.plan.translated}),
+            skipped_services=tuple(SkippedService(name, reason.value) for name, reason in skipped),
+            problems=(_NO_FIB,) if self._lacks_fib and self.plan.translated else (),
+        )
 
     def close(self, view: View | None) -> None:
         """Remove the rules."""

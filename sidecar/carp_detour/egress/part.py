@@ -13,8 +13,7 @@ from carp_common.documents.detour_view import Subnet, View, address_length, pack
 from carp_common.documents.egress import EgressReason
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.nft_decoding import read_elements
-from carp_common.status.detour import DetourFields
-from carp_common.status.egress_report import EGRESS_REPORTS
+from carp_common.objects.detour_report import DetourReport
 from carp_detour.departure import is_replaced
 from carp_detour.egress import connections, guard_rules, rules
 from carp_detour.egress.guards import Guards
@@ -87,7 +86,7 @@ class EgressPart:
     def renew(self) -> None:
         """Do nothing. The egress thread renews the timeouts of its rules on its own timer."""
 
-    def status(self) -> DetourFields:
+    def status(self) -> DetourReport:
         """Return the egress fields of the detour's status.
 
         A new pod appears in them at once, which asks the operator for a block of source ports.
@@ -97,15 +96,12 @@ class EgressPart:
         for entry in view.egress:
             size = address_length(entry.address)
             if size in plans and (one := report(entry, plans[size], self._tables[size].seen)):
-                reports.append(one._asdict())
-        status: DetourFields = {}
-        if reports:
-            status["egress"] = EGRESS_REPORTS.write(reports)
-        if plans and (own_addresses := self._own_addresses):
-            status["ownAddresses"] = own_addresses
-        if problems := self._problems:
-            status["problems"] = problems
-        return status
+                reports.append(one)
+        return DetourReport(
+            egress=tuple(reports),
+            own_addresses=tuple(self._own_addresses) if plans else (),
+            problems=tuple(self._problems),
+        )
 
     def close(self, view: View | None) -> None:  # noqa: ARG002
         """Stop the thread, and remove the rules unless another pod will replace this one.

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from carp_common.documents.detour_view import View, address_length, packed
 from carp_common.documents.egress import Block, Egress, EgressReason
-from carp_common.status.egress_report import EgressReport
+from carp_common.objects.detour_report import EgressReport
 
 _network = lru_cache(8192)(ip_network)
 
@@ -290,7 +290,7 @@ def report(entry: Egress, plan: Plan, seen: Observations) -> EgressReport | None
         reason=str(reason),
         message=message,
         ports_used_percent=ports.used_percent,
-        ports_wanted=ports.wanted,
+        ports_desired=ports.wanted,
         empty_blocks=tuple(sorted(source.block.first for source in ports.empty & draining)),
         master=is_master,
         nodes=entry.nodes if is_master else (),

@@ -14,7 +14,7 @@ from pathlib import Path
 from carp_common.documents.detour_view import View, packed
 from carp_common.kernel import segments
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.status.detour import DetourFields
+from carp_common.objects.detour_report import NO_DETOUR, DetourReport
 from carp_detour.departure import is_replaced
 from carp_detour.forward import ring_rules
 from carp_detour.forward.draining_counter import DrainingCounter
@@ -61,7 +61,7 @@ class Drainer:
         self._services = frozenset[bytes]()
         self._shared_addresses = set[bytes]()
         """The spread addresses of whose clients this node may get a share."""
-        self._status: DetourFields = {}
+        self._status = NO_DETOUR
         self._warnings: list[str] = []
         self._warning_inputs: tuple[object, ...] = ()
         self._has_counted = False
@@ -84,9 +84,9 @@ class Drainer:
         """Wake the thread, which renews the rules."""
         self._worker.wake()
 
-    def status(self) -> DetourFields:
+    def status(self) -> DetourReport:
         """Return the status from the thread's last run."""
-        return self._status.copy()
+        return self._status
 
     def close(self, view: View | None) -> None:
         """Stop the thread, and remove the rules unless another pod will replace this one.
@@ -110,7 +110,7 @@ class Drainer:
         except Exception as error:  # noqa: BLE001
             # The status shows the error, and the next renewal tries again.
             problems = [f"open connections may break in a handover: {error}"]
-            self._status = {"problems": problems, "handoverWarnings": problems}
+            self._status = DetourReport(problems=tuple(problems), handover_warnings=tuple(problems))
         is_listening = any(table.is_listening for table in self._tables.values())
         return _LISTEN_POLL_S if is_listening else None
 
@@ -125,7 +125,7 @@ class Drainer:
             for _ in self._kernel.address_changes():
                 self._worker.wake()
 
-    def _reconcile(self, view: View, snapshot: HostSnapshot, now: float) -> DetourFields:
+    def _reconcile(self, view: View, snapshot: HostSnapshot, now: float) -> DetourReport:
         """Update the rules and the count of connections, and return the status."""
         self._plan(view, snapshot)
         addresses = self._kernel.local_addresses() if self._rings else []
@@ -142,18 +142,16 @@ class Drainer:
         if problems or self._counter.in_use != claimed:
             problems = self._reconcile_tables(addresses, local_vips, now)
         rings = self.rings
-        status: DetourFields = {
-            "olderConnections": self._counter.left,
-            "hasAddresses": self._counter.has_addresses,
-            "neighbors": [str(ip_address(ring.neighbor)) for ring in rings if ring.neighbor],
-            "problems": problems,
-        }
         # The commands that move an address read only ``handoverWarnings``, so it repeats the
         # problems.
         warnings = problems + self._handover_warnings(view, snapshot, rings, local_vips)
-        if warnings:
-            status["handoverWarnings"] = warnings
-        return status
+        return DetourReport(
+            draining_connections=self._counter.left,
+            has_addresses=self._counter.has_addresses,
+            neighbors=tuple(str(ip_address(ring.neighbor)) for ring in rings if ring.neighbor),
+            problems=tuple(problems),
+            handover_warnings=tuple(warnings),
+        )
 
     def _handover_warnings(
         self, view: View, snapshot: HostSnapshot, rings: list[Ring], local_vips: frozenset[bytes]

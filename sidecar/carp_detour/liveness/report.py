@@ -3,7 +3,7 @@
 The status appears in the CarpNode resource of this node.
 """
 
-from carp_common.status.detour import DetourFields
+from carp_common.objects.detour_report import AvoidedHost, DetourReport
 from carp_detour.liveness.snapshot import HostSnapshot, HostState
 
 _MESSAGES = {
@@ -63,17 +63,16 @@ class HostReport:
         }
         return messages
 
-    def status(self) -> DetourFields:
+    def status(self) -> DetourReport:
         """Return the fields about hosts for ``status.detour`` of the CarpNode."""
         snapshot = self._snapshot
-        status: DetourFields = {}
-        if self._avoided_since:
-            status["avoidedHosts"] = [
-                {"name": name, "state": snapshot.hosts[name].state.value, "since": since}
+        return DetourReport(
+            avoided_hosts=tuple(
+                AvoidedHost(name, snapshot.hosts[name].state.value, since)
                 for name, since in self._avoided_since.items()
-            ]
-        if unknown := sorted(snapshot.hosts_in(HostState.UNKNOWN, HostState.OUT_OF_REACH)):
-            status["unknownHosts"] = unknown
-        if snapshot.isolated:
-            status["isolated"] = True
-        return status
+            ),
+            unknown_hosts=tuple(
+                sorted(snapshot.hosts_in(HostState.UNKNOWN, HostState.OUT_OF_REACH))
+            ),
+            isolated=snapshot.isolated,
+        )

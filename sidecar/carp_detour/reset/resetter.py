@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from carp_common.documents.detour_view import View, packed
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.status.detour import DetourFields
+from carp_common.objects.detour_report import DetourReport
 from carp_detour.avoid.cleaner import connections_to
 from carp_detour.avoid.translation import Target
 from carp_detour.avoid.translator import Translator
@@ -107,9 +107,9 @@ class Resetter:
         self._rounds = [(at, connections) for at, connections in self._rounds if at > now]
         return due
 
-    def status(self) -> DetourFields:
+    def status(self) -> DetourReport:
         """Return the errors of the last update."""
-        return {"problems": self._problems}
+        return DetourReport(problems=tuple(self._problems))
 
     def close(self, view: View | None) -> None:  # noqa: ARG002
         """Remove the rules."""

@@ -14,8 +14,8 @@ from carp_common.documents.control_requests import (
     WakeResult,
 )
 from carp_common.documents.detour_view import View, packed
+from carp_common.objects.detour_report import DetourReport
 from carp_common.runtime.control_connection import Connection
-from carp_common.status.detour import DetourFields
 from carp_detour.forward.drainer import Drainer
 from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.liveness.snapshot import HostSnapshot
@@ -56,9 +56,11 @@ class Waker:
         """Let the thread look at the ring again."""
         self._worker.wake()
 
-    def status(self) -> DetourFields:
+    def status(self) -> DetourReport:
         """Return the error of the last round."""
-        return {"problems": [self._problem]} if time.monotonic() < self._report_until else {}
+        return DetourReport(
+            problems=(self._problem,) if time.monotonic() < self._report_until else ()
+        )
 
     def close(self, view: View | None) -> None:  # noqa: ARG002
         """Stop the thread."""

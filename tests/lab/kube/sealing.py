@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+from msgspec import structs
 
 from carp_agent.apply.document import KeyName
-from carp_operator.api.node import NO_KEYS
+from carp_common.objects.node import NO_KEYS
 from carp_operator.groups.plan.keys import NodeKeys
 from carp_operator.kube.sealing import seal
 
@@ -23,4 +24,4 @@ def write_private_key(config: Path) -> None:
 
 def seal_keys(node: str, keys: Mapping[KeyName, str], public_key: str = PUBLIC_KEY) -> dict[str, Any]:
     """``spec.keys`` of a CarpNode."""
-    return seal(node, NodeKeys(public_key, {name: key.encode() for name, key in keys.items()}), NO_KEYS)._asdict()
+    return structs.asdict(seal(node, NodeKeys(public_key, {name: key.encode() for name, key in keys.items()}), NO_KEYS))

@@ -22,6 +22,8 @@ from carp_agent.kube import api_probe
 from carp_agent.kube.kubeapi import Server
 from carp_agent.node_checks import step_back
 from carp_agent.sidecar.client import reload
+from carp_common.documents.schema import read, write
+from carp_common.objects.detour_report import DetourReport
 from carp_common.runtime.logs import Log
 from carp_common.runtime.times import write_time
 from lab.kube.sealing import PUBLIC_KEY, write_private_key
@@ -96,7 +98,7 @@ class World:
         agent = self.agent
 
         def is_at_rest() -> bool:
-            has_seen_last_report = agent._rollout.node.status == self.api.reports[-1]
+            has_seen_last_report = write(agent._rollout.node.status) == self.api.reports[-1]
             return has_seen_last_report and agent._reporter.settled and not agent._writer.busy
 
         wait_for(is_at_rest, "the watch has shown the agent its last report")
@@ -526,7 +528,7 @@ def avoid(world, **states):
     """Returns the new status of the detour."""
     avoided = [{"name": host, "state": state, "since": "2026-03-01T12:05:00Z"} for host, state in states.items()]
     status = {"active": True, "avoidedHosts": avoided}
-    world.agent._inbox.put("detour", status)
+    world.agent._inbox.put("detour", read(DetourReport, status))
     return status
 
 
@@ -542,7 +544,7 @@ def test_an_unresponsive_host_is_reported_at_once_after_a_slow_report(world):
     last_began = world.agent._report_began
     for others in ({}, {"d": "Returning"}):  # When the loop takes the second, it has decided about the first.
         status = avoid(world, b="Dead", **others)
-        wait_for(lambda status=status: world.agent.stats.detour == status, "the loop has the news")
+        wait_for(lambda status=status: write(world.agent.stats.detour) == status, "the loop has the news")
     assert world.agent._report_began == last_began, "other news waits for the end of the pause"
 
 

@@ -6,10 +6,10 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from carp_agent.apply.document import Settings, render_untrusted
-from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError, SidecarRefused
 from carp_agent.kube.watcher import Watcher
 from carp_agent.sidecar import client as sidecar
+from lab.fakes.watched import watched_node
 
 METADATA = {"name": "a", "uid": "uid", "generation": 1, "resourceVersion": "5"}
 EMPTY = {"metadata": METADATA, "items": []}
@@ -22,16 +22,16 @@ def added(**fields):
 @pytest.mark.parametrize(
     "listed, event, fault",
     [
-        ([], None, "the answer is not an object"),
+        ([], None, "the answer is malformed: Expected `object`, got `array`"),
         ({}, None, "a list of one object has no items"),
         ({"items": [1, 2]}, None, "a list of one object has 2 items"),
         ({"items": []}, None, "an object has no resourceVersion"),
         (EMPTY, None, "the answer is not JSON"),
-        (EMPTY, {"type": "ADDED"}, "an event of the watch has no object"),
+        (EMPTY, {"type": "ADDED"}, "the answer is malformed: Object missing required field `object`"),
         (EMPTY, {"type": "ERROR", "object": {"code": 500}}, "the watch ended with code 500"),
         (EMPTY, added(metadata=METADATA | {"name": "b"}), "the object is not the CarpNode a"),
         (EMPTY, added(metadata=METADATA | {"generation": 0}), "the CarpNode has no uid or no generation"),
-        (EMPTY, added(spec=[]), "spec or status of the CarpNode is not an object"),
+        (EMPTY, added(spec=[]), "the answer is malformed: Expected `object`, got `array` - at `$.spec`"),
     ],
 )
 def test_a_malformed_carp_node_is_named(listed, event, fault):
@@ -80,7 +80,7 @@ def test_a_reload_returns_the_groups_that_were_refused(ask):
 
 
 def render(**entry):
-    node = CarpNode("a", "uid", 1, {"groups": [{"name": "web"} | entry]}, {})
+    node = watched_node("a", "uid", 1, {"groups": [{"name": "web"} | entry]}, {})
     return render_untrusted(node, {}, Settings("a", metrics_address="", probe_port=0))
 
 

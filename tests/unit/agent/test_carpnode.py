@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from carp_agent.carpnode import parse_event_untrusted, parse_list_untrusted
 from carp_agent.errors import BadResponse
+from carp_common.objects.node import NodeStatus
 
 METADATA = {"name": "a", "uid": "u", "generation": 3, "resourceVersion": "7"}
 OBJECT = {"metadata": METADATA, "spec": {"groups": [{"name": "x"}, "nonsense"]}, "status": {"problems": []}}
@@ -30,7 +31,7 @@ def test_a_list_gives_the_carp_node() -> None:
         json.dumps({"metadata": {"resourceVersion": "9"}, "items": [OBJECT]}).encode(), "a"
     )
     assert node is not None
-    assert (version, node.version, node.groups, node.status) == ("9", ("u", 3), [{"name": "x"}], {"problems": []})
+    assert (version, node.version, node.groups, node.status) == ("9", ("u", 3), ({"name": "x"},), NodeStatus())
 
 
 def test_an_empty_list_gives_no_carp_node() -> None:
@@ -53,7 +54,7 @@ def test_watch_events_give_the_carp_node_and_its_version() -> None:
 def test_a_spec_without_a_list_of_groups_has_no_groups(spec: dict[str, Any]) -> None:
     node = parse_event_untrusted(line("ADDED", OBJECT | {"spec": spec}), "a").node
     assert node is not None
-    assert node.groups == []
+    assert node.groups == ()
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ from carp_agent.apply.configurator import Configurator
 from carp_agent.apply.document import KeyName, Settings
 from carp_agent.carpnode import CarpNode
 from carp_agent.sidecar.client import reload
+from lab.fakes.watched import watched_node
 from lab.kube.sealing import seal_keys, write_private_key
 from unit.agent.fake_api import group
 from unit.agent.fake_sidecar import FakeSidecar
@@ -50,7 +51,7 @@ def world(tmp_path: Path) -> Iterator[World]:
 
 
 def node(*groups: dict[str, Any], generation: int = 1, keys: Mapping[KeyName, str] = KEYS) -> CarpNode:
-    return CarpNode("a", "uid", generation, {"groups": list(groups), "keys": seal_keys("a", keys)}, {})
+    return watched_node("a", "uid", generation, {"groups": list(groups), "keys": seal_keys("a", keys)}, {})
 
 
 def test_an_unchanged_configuration_is_not_applied_again(world: World) -> None:
@@ -85,7 +86,7 @@ def test_the_configuration_is_written_once_its_folder_exists(world: World, tmp_p
     )
     public_key = configurator.key_chain.public_key
     keys = seal_keys("a", KEYS, public_key)
-    assert configurator.apply(CarpNode("a", "uid", 2, {"groups": [group()], "keys": keys}, {}), None).problems == ()
+    assert configurator.apply(watched_node("a", "uid", 2, {"groups": [group()], "keys": keys}, {}), None).problems == ()
     assert stat.S_IMODE((folder / "private.key").stat().st_mode) == 0o600
 
 
@@ -143,7 +144,7 @@ def test_a_group_that_was_deleted_and_created_again_has_new_keys_with_the_old_na
 def test_keys_for_another_node_cannot_be_decrypted(world: World) -> None:
     """An attacker who controls a node could copy the keys of other CarpNodes."""
     spec = {"groups": [group()], "keys": seal_keys("b", KEYS)}
-    assert world.configurator.apply(CarpNode("a", "uid", 1, spec, {}), world.running).problems
+    assert world.configurator.apply(watched_node("a", "uid", 1, spec, {}), world.running).problems
     assert not world.document["group"]
 
 
@@ -169,4 +170,4 @@ def test_a_key_that_was_not_sent_is_told_from_one_that_cannot_be_used(
     world: World, keys: object, without_keys: set[str]
 ) -> None:
     spec = {"groups": [group(), group("uplink")], "keys": keys}
-    assert world.configurator.apply(CarpNode("a", "uid", 1, spec, {}), world.running).without_keys == without_keys
+    assert world.configurator.apply(watched_node("a", "uid", 1, spec, {}), world.running).without_keys == without_keys

@@ -6,7 +6,8 @@ import time
 from carp_agent.endpoints import Stats, handle_request
 from carp_agent.kube.kubeapi import ApiHealth
 from carp_agent.report.detour_status import DetourStatus
-from carp_common.status.detour_report import read_detour_report
+from carp_common.documents.schema import read, write
+from carp_common.objects.detour_report import DetourReport
 
 STATUS = {"active": True, "avoidedHosts": [{"name": "b", "state": "Silent", "since": "1970-01-01T00:01:00.500Z"}]}
 
@@ -18,11 +19,11 @@ def test_a_status_counts_until_it_is_no_longer_written(tmp_path):
     (tmp_path / "status.json").write_text(json.dumps(STATUS))
     follower.look(now + 1)
     follower.look(now + 2)
-    assert reported == [STATUS]
+    assert list(map(write, reported)) == [STATUS]
     (tmp_path / "status.json").write_text("[1")
     follower.look(now + 20)
-    assert "does not run" in reported[1]["reason"]
-    assert "avoidedHosts" not in reported[1]
+    assert "does not run" in reported[1].reason
+    assert not reported[1].avoided_hosts
 
 
 def test_the_report_of_the_detour_says_whether_cluster_ips_are_covered(tmp_path):
@@ -30,13 +31,13 @@ def test_the_report_of_the_detour_says_whether_cluster_ips_are_covered(tmp_path)
     (tmp_path / "status.json").write_text(json.dumps(STATUS))
     for cluster_ips in (True, False):
         DetourStatus(str(tmp_path), reported.append, cluster_ips=cluster_ips).look(time.monotonic())
-    assert [read_detour_report(status).cluster_ips for status in reported] == [True, False]
+    assert [status.cluster_ips for status in reported] == [True, False]
 
 
 def test_the_metrics_name_the_host_and_the_time():
     stats = Stats(ApiHealth(None))
     assert "detour" not in handle_request("/metrics", stats, 0)[1]
-    stats.detour = STATUS
+    stats.detour = read(DetourReport, STATUS)
     lines = handle_request("/metrics", stats, 0)[1].splitlines()
     assert 'carp_agent_detour_avoided_since_seconds{host="b",state="Silent"} 60.5' in lines
     assert "carp_agent_detour_active 1.0" in lines
@@ -45,7 +46,7 @@ def test_the_metrics_name_the_host_and_the_time():
 def test_the_metrics_have_the_share_of_each_node():
     stats = Stats(ApiHealth(None))
     nodes = [{"name": "a", "slots": 384}, {"name": "b", "slots": 128}, {"name": "c", "slots": 0, "reason": "Avoided"}]
-    stats.detour = {"active": True, "spread": [{"addresses": ["192.0.2.1"], "nodes": nodes}]}
+    stats.detour = read(DetourReport, {"active": True, "spread": [{"addresses": ["192.0.2.1"], "nodes": nodes}]})
     lines = [
         line
         for line in handle_request("/metrics", stats, 0)[1].splitlines()
@@ -61,4 +62,4 @@ def test_the_report_of_the_detour_is_cut_to_what_the_api_server_accepts(tmp_path
     reported = []
     (tmp_path / "status.json").write_text(json.dumps({"active": False, "handoverWarnings": ["x" * 2000] * 9}))
     DetourStatus(str(tmp_path), reported.append).look(time.monotonic())
-    assert reported == [{"active": False, "handoverWarnings": ["x" * 1024] * 8}]
+    assert list(map(write, reported)) == [{"active": False, "handoverWarnings": ["x" * 1024] * 8}]

@@ -11,6 +11,7 @@ from carp_agent.carpnode import CarpNode
 from carp_protocol.settings.config import Detection, Dialect, HttpGet, MacAddress, Mode
 from carp_protocol.settings.key_case import camel, snake
 from carp_protocol.settings.reader import read_document
+from lab.fakes.watched import watched_node
 from unit.agent.fake_api import group
 
 SETTINGS = Settings("router-003", metrics_address="127.0.0.1:10112", probe_port=9112)
@@ -24,7 +25,7 @@ NAMES = st.from_regex(r"[a-z]{1,6}(_[a-l][a-z]{1,5}){0,3}(_mac)?", fullmatch=Tru
 
 
 def node(*groups: dict[str, Any]) -> CarpNode:
-    return CarpNode("router-003", "uid-1", 7, {"groups": list(groups)}, {})
+    return watched_node("router-003", "uid-1", 7, {"groups": list(groups)}, {})
 
 
 def rendered(*groups: dict[str, Any]) -> dict[str, Any]:
@@ -164,5 +165,7 @@ def test_field_names_convert_between_camel_case_and_snake_case(kubernetes: str, 
 def test_a_health_check_gets_the_address_of_the_node(node_ip, host):
     group = {"authentication": {"owner": "uid", "sign": "key"}, "healthChecks": [{"ping": {"host": "$(NODE_IP)"}}]}
     settings = Settings("a", metrics_address="", probe_port=0, node_ip=node_ip)
-    document, _ = render_untrusted(CarpNode("a", "uid", 1, {"groups": [group]}, {}), {("uid", "key"): "x"}, settings)
+    document, _ = render_untrusted(
+        watched_node("a", "uid", 1, {"groups": [group]}, {}), {("uid", "key"): "x"}, settings
+    )
     assert document["group"][0]["health_checks"] == [{"ping": {"host": host}}]

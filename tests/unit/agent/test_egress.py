@@ -9,6 +9,9 @@ from carp_agent.view.egress_addresses import store_egress_addresses
 from carp_agent.view.services import frontends, read_service_untrusted, read_slice_untrusted, without_pods
 from carp_common.documents import egress_file
 from carp_common.documents.egress import GRANT_CONDITION, Block, Grant
+from carp_common.documents.schema import read
+from carp_common.objects import k8s
+from carp_common.objects.detour_report import DetourReport
 from carp_common.runtime.logs import Log
 from lab.fakes.endpoint_slices import endpoint, endpoint_slice, selected_slice, service
 
@@ -76,12 +79,19 @@ def test_a_service_that_exists_only_for_egress_may_lack_pods(port, unserved):
 def test_the_networks_of_a_node_are_those_of_its_pods_and_all_its_addresses():
     addresses = [{"type": "Hostname", "address": "a"}, {"type": "ExternalIP", "address": "192.0.2.1"}]
     body = {"spec": {"podCIDRs": ["10.244.0.0/24"]}, "status": {"addresses": addresses}}
-    assert node_networks_untrusted(body) == ("10.244.0.0/24", "192.0.2.1")
+    assert node_networks_untrusted(read(k8s.Node, body)) == ("10.244.0.0/24", "192.0.2.1")
 
 
 def test_the_metric_shows_how_full_a_block_is():
     stats = Stats(ApiHealth(Log("error")))
-    stats.detour = {"egress": [{"address": "10.77.0.100", "reason": "Translated", "portsUsedPercent": 70}]}
+    stats.detour = read(
+        DetourReport,
+        {
+            "egress": [
+                {"service": "default/web", "address": "10.77.0.100", "reason": "Translated", "portsUsedPercent": 70}
+            ]
+        },
+    )
     assert 'carp_agent_egress_port_usage_ratio{address="10.77.0.100"} 0.7' in handle_request("/metrics", stats, 0)[1]
 
 

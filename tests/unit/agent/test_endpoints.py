@@ -14,6 +14,8 @@ from carp_agent import __version__
 from carp_agent.endpoints import Endpoints, Stats, handle_request
 from carp_agent.errors import UsageError
 from carp_agent.kube.kubeapi import ApiHealth
+from carp_common.documents.schema import read
+from carp_common.objects.detour_report import DetourReport
 from carp_common.runtime.logs import Log
 from unit.agent.tls_server import DEADLINE_S, wait_for
 
@@ -112,26 +114,29 @@ def test_readyz_says_what_the_pod_waits_for_and_a_stopping_pod_needs_no_sidecar(
 def test_the_page_of_metrics_of_a_busy_node(stats):
     stats.contact.note("get", 200)
     stats.lacks_api = "no route"
-    stats.detour = {
-        "active": True,
-        "outdatedProxy": "it lacks a pod",
-        "unknownHosts": ["c", "d"],
-        "translatedServices": 3,
-        "olderConnections": 4,
-        "avoidedHosts": [{"name": "b", "state": "Dead", "since": "1970-01-01T00:01:00Z"}],
-        "spread": [{"addresses": ["192.0.2.1"], "nodes": [{"name": "a", "slots": 128}]}],
-        "egress": [
-            {"address": "192.0.2.1", "reason": "Translated", "portsUsedPercent": 40},
-            {"address": "192.0.2.2", "reason": "Translated"},
-            {"address": "192.0.2.3"},
-        ],
-    }
+    stats.detour = read(
+        DetourReport,
+        {
+            "active": True,
+            "outdatedProxy": "it lacks a pod",
+            "unknownHosts": ["c", "d"],
+            "translatedServices": 3,
+            "olderConnections": 4,
+            "avoidedHosts": [{"name": "b", "state": "Dead", "since": "1970-01-01T00:01:00Z"}],
+            "spread": [{"addresses": ["192.0.2.1"], "nodes": [{"name": "a", "slots": 128}]}],
+            "egress": [
+                {"service": "default/web", "address": "192.0.2.1", "reason": "Translated", "portsUsedPercent": 40},
+                {"service": "default/web", "address": "192.0.2.2", "reason": "Translated"},
+                {"service": "default/web", "address": "192.0.2.3"},
+            ],
+        },
+    )
     expected = Path(__file__).with_name("metrics.txt").read_text().replace("VERSION", __version__)
     assert handle_request("/metrics", stats, stats.contact.last + 1.2344) == (200, expected)
 
 
 def test_a_detour_with_a_problem_is_not_active_and_what_it_omits_is_zero(stats):
-    stats.detour = {"active": True, "problems": ["no rules"]}
+    stats.detour = read(DetourReport, {"active": True, "problems": ["no rules"]})
     samples = [line for line in handle_request("/metrics", stats, 0)[1].splitlines() if not line.startswith("#")]
     assert "carp_agent_detour_active 0.0" in samples
     assert [line.partition("{")[0] for line in samples if not line.endswith(" 0.0")] == ["carp_agent_build_info"]

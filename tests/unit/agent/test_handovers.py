@@ -6,7 +6,10 @@ import pytest
 
 from carp_agent.apply.handovers import Handovers
 from carp_agent.carpnode import CarpNode
+from carp_common.documents.schema import read
+from carp_common.objects.group_report import HandoverResult
 from carp_common.runtime.times import write_time
+from lab.fakes.watched import watched_node
 from unit.agent.fake_api import group
 
 NOW = 1_800_000_000.0
@@ -15,7 +18,7 @@ RUNNING = frozenset({"intranet"})
 
 def node(status: dict[str, Any] | None = None, **request: Any) -> CarpNode:
     wanted = {"id": "a1", "to": "10.77.0.2", "requestedAt": write_time(NOW)} | request
-    return CarpNode("a", "u", 1, {"groups": [group(handover=wanted), group("uplink")]}, status or {})
+    return watched_node("a", "u", 1, {"groups": [group(handover=wanted), group("uplink")]}, status or {})
 
 
 def test_a_handover_request_runs_once_and_its_result_is_kept() -> None:
@@ -25,12 +28,12 @@ def test_a_handover_request_runs_once_and_its_result_is_kept() -> None:
     assert (request.group, request.id, request.to) == ("intranet", "a1", "10.77.0.2")
     assert memory.next_untrusted(node(), RUNNING, NOW) is None
     memory.done(request, "")
-    assert memory.results == {"intranet": {"id": "a1", "result": "Started"}}
+    assert memory.results == {"intranet": HandoverResult("a1", "Started")}
     another = memory.next_untrusted(node(id="b2", to=""), RUNNING, NOW)
     assert another is not None
     memory.done(another, "no " * 1000)
-    assert memory.results["intranet"]["result"] == "Refused"
-    assert len(memory.results["intranet"]["message"]) == 1024
+    assert memory.results["intranet"].result == "Refused"
+    assert len(memory.results["intranet"].message) == 1024
 
 
 @pytest.mark.parametrize(
@@ -41,7 +44,7 @@ def test_a_request_that_is_too_old_or_in_the_future_is_refused(age_s: float, ref
     memory = Handovers()
     request = memory.next_untrusted(node(requestedAt=write_time(NOW - age_s)), RUNNING, NOW)
     assert (request is None) is bool(refusal)
-    assert refusal in memory.results.get("intranet", {}).get("message", "")
+    assert refusal in memory.results.get("intranet", HandoverResult()).message
     assert memory.next_untrusted(node(requestedAt=write_time(NOW)), RUNNING, NOW) is None, "the id is spent"
 
 
@@ -56,7 +59,7 @@ def test_the_results_of_a_previous_agent_are_loaded_from_the_status() -> None:
     done = {"id": "a1", "result": "Refused", "message": "m"}
     memory.learn_untrusted(node({"groups": [{"name": "intranet", "handover": done}]}))
     assert memory.next_untrusted(node(), RUNNING, NOW) is None
-    assert memory.results == {"intranet": done}
+    assert memory.results == {"intranet": read(HandoverResult, done)}
 
 
 @pytest.mark.parametrize(
@@ -84,6 +87,7 @@ def test_only_the_oldest_requests_are_forgotten():
     assert memory.next_untrusted(node(id="0"), RUNNING, NOW)
 
 
-@pytest.mark.parametrize("fields, force", [({}, False), ({"force": True}, True), ({"force": "no"}, False)])
+@pytest.mark.parametrize("fields, force", [({}, False), ({"force": True}, True), ({"force": "no"}, None)])
 def test_only_the_value_true_forces_a_handover(fields, force):
-    assert Handovers().next_untrusted(node(**fields), RUNNING, NOW).force is force
+    request = Handovers().next_untrusted(node(**fields), RUNNING, NOW)
+    assert (request and request.force) is force

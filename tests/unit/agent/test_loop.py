@@ -11,13 +11,16 @@ import pytest
 from carp_agent import __version__, agent
 from carp_agent.apply.configurator import Outcome
 from carp_agent.apply.document import Settings
-from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError, SidecarGone, SidecarRefused
 from carp_agent.view.view_file import ViewStatus
 from carp_common.documents.egress_file import EGRESS_FILE
 from carp_common.documents.outdated import DEMOTION_NAME
+from carp_common.documents.schema import read, write
+from carp_common.objects.detour_report import DetourReport
+from carp_common.objects.node import NodeSpec, NodeStatus
 from carp_common.runtime.inbox import Inbox
 from carp_common.runtime.times import write_time
+from lab.fakes.watched import watched_node
 from unit.fake_daemon import group_status, status_document
 
 PARTS = {
@@ -36,7 +39,7 @@ PARTS = {
     "Connection": {},
 }
 """The classes that do I/O, and the attributes that the loop reads."""
-NODE = CarpNode("a", "uid", 1, {"groups": [{"name": "intranet"}]}, {})
+NODE = watched_node("a", "uid", 1, {"groups": [{"name": "intranet"}]}, {})
 
 
 class TimeIsUp(Exception):
@@ -270,9 +273,13 @@ def test_a_slow_start_logs_each_thing_that_the_pod_waits_for(make):
     assert pod.log.warning.mock_calls == [
         call(f"this pod is not ready, because {cause}", event="not-ready") for cause in causes
     ]
-    pod.hear("DetourStatus", {"active": True})
+    pod.hear("DetourStatus", DetourReport(active=True))
     pod.log.info.assert_called_with("this pod is ready")
-    assert (pod.stats.waits_for, pod.stats.detour, pod.status["detour"]) == ("", {"active": True}, {"active": True})
+    assert (pod.stats.waits_for, write(pod.stats.detour), pod.status["detour"]) == (
+        "",
+        {"active": True},
+        {"active": True},
+    )
 
 
 def test_the_news_of_the_threads_reach_the_report(pod):
@@ -319,7 +326,7 @@ def test_nothing_is_applied_before_the_local_pods_are_known(make):
 def test_the_result_of_a_handover_is_logged_and_reported(pod, error, refusal):
     pod.control.handover.side_effect = error
     request = {"id": "7", "to": "192.0.2.2", "force": True, "requestedAt": write_time(1)}
-    pod.find(replace(NODE, spec={"groups": [{"name": "intranet", "handover": request}]}))
+    pod.find(replace(NODE, spec=read(NodeSpec, {"groups": [{"name": "intranet", "handover": request}]})))
     pod.control.handover.assert_called_once_with("control", "intranet", "192.0.2.2", force=True)
     outcome = f"was refused: {refusal}" if error else "has begun"
     pod.log.info.assert_called_with(f"the requested handover {outcome}", group="intranet", id="7", to="192.0.2.2")
@@ -374,7 +381,7 @@ def test_a_slow_report_delays_the_next_by_five_times_its_latency(pod):
 def test_a_refused_report_waits_as_the_server_asks_but_at_most_a_minute(pod, asked_s, pause_s):
     pod.request.side_effect = ApiError("busy", status=429, retry_after_s=asked_s)
     pod.hear_sidecar(advskew=1)
-    pod.hear("DetourStatus", {"avoidedHosts": [{"name": "b", "state": "Dead"}]})
+    pod.hear("DetourStatus", read(DetourReport, {"avoidedHosts": [{"name": "b", "state": "Dead"}]}))
     pod.run(pause_s - 0.1)
     assert pod.stats.reports["failed"] == 1
     pod.run(0.2)
@@ -424,7 +431,12 @@ def sidecar_says(*groups, **fields):
 
 
 HEALTHY = dict(
-    [sidecar_says(), ("ViewFile", ViewStatus()), ("DetourStatus", {"active": True}), ("ForwardingMonitor", {})]
+    [
+        sidecar_says(),
+        ("ViewFile", ViewStatus()),
+        ("DetourStatus", read(DetourReport, {"active": True})),
+        ("ForwardingMonitor", {}),
+    ]
 )
 ADDRESS = "172.27.27.13"
 FAULTS = {
@@ -436,9 +448,16 @@ FAULTS = {
     "parked": (*sidecar_says(group_status(parked=True)), "parked"),
     "wrong key": (*sidecar_says(group_status(wrong_key={"host": "192.0.2.9"})), "authenticationFailed"),
     "conflict": (*sidecar_says(group_status(other_owner={"host": "02:01", "since": write_time(0)})), "02:01"),
-    "failing check": (*sidecar_says(group_status(health_checks=[{"name": "http", "passing": False}])), "http"),
+    "failing check": (
+        *sidecar_says(group_status(health_checks=[{"name": "http", "passing": False}])),
+        "http",
+    ),
     "outdated view": ("ViewFile", ViewStatus("it lags"), "it lags"),
-    "dead host": ("DetourStatus", {"active": True, "avoidedHosts": [{"name": "b", "state": "Dead"}]}, "Dead"),
+    "dead host": (
+        "DetourStatus",
+        read(DetourReport, {"active": True, "avoidedHosts": [{"name": "b", "state": "Dead"}]}),
+        "Dead",
+    ),
     "no way to the pods": ("ForwardingMonitor", {"intranet": "no route"}, "no route"),
 }
 """The thread that finds each fault, its news, and a text that the report then has."""
@@ -466,7 +485,7 @@ def test_a_fault_leaves_no_trace_and_is_reported_again_when_it_returns(make, par
 def test_an_agent_that_starts_without_a_sidecar_withdraws_the_stored_master_until_the_sidecar_is_back(make):
     pod = make()
     pod.hear("StatusFollower", None)
-    pod.find(replace(NODE, status={"groups": [{"name": "intranet", "state": "Master"}]}))
+    pod.find(replace(NODE, status=read(NodeStatus, {"groups": [{"name": "intranet", "state": "Master"}]})))
     assert [(group["state"], "parked" in group) for group in pod.status["groups"]] == [("Init", False)]
     pod.hear_sidecar(state="MASTER")
     assert [group["state"] for group in pod.status["groups"]] == ["Master"]

@@ -5,6 +5,8 @@ from collections import Counter
 import pytest
 
 from carp_agent.report.pacing import Pacer, round_of_turns_s
+from carp_common.documents.schema import salvage
+from carp_common.objects.node import NodeStatus
 
 ROUND_S = 100
 BACKUP = {"name": "web", "state": "Backup"}
@@ -29,6 +31,7 @@ def spread(*slots, address="192.0.2.1", **fields):
 
 
 def report_at(pacer, latest, written=CALM, now=1000.0, heartbeat_at=5000.0, *, node="a", round_s=ROUND_S):
+    latest, written = salvage(NodeStatus, latest), salvage(NodeStatus, written)
     return pacer.report_at(latest, written, now, node=node, round_s=round_s, heartbeat_at=heartbeat_at)
 
 

@@ -6,12 +6,13 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from carp_agent.carpnode import CarpNode
 from carp_agent.errors import SidecarGone
 from carp_agent.node_checks import local_pods_monitor
 from carp_agent.report import detour_status
 from carp_agent.sidecar import client as sidecar
 from carp_common.documents.detour_view import STATUS_FILE
+from carp_common.documents.schema import write
+from lab.fakes.watched import watched_node
 
 
 class Control:
@@ -81,7 +82,7 @@ def test_the_status_of_the_detour_is_read_after_each_change_until_the_end(tmp_pa
     news = []
     status = detour_status.DetourStatus(str(tmp_path), news.append, cluster_ips=True)
     status.run()
-    assert news == [{"active": True, "clusterIPs": True, "cilium": True}]
+    assert list(map(write, news)) == [{"active": True, "clusterIPs": True, "cilium": True}]
     assert status.without_rules == {4}
 
 
@@ -106,6 +107,6 @@ def test_local_pods_are_polled_often_only_while_they_decide(monkeypatch, checks,
     monkeypatch.setattr(local_pods_monitor, "server_sockets", {"TCP": []}.get)
     paused, monitor = [], local_pods_monitor.LocalPodsMonitor("a", 0, Mock(backends={}), Mock())
     monitor._wake.wait = wait
-    monitor.follow(CarpNode("a", "uid", 1, {}, {}))
+    monitor.follow(watched_node("a", "uid", 1, {}, {}))
     monitor.run()
     assert paused == pauses_s

@@ -4,10 +4,12 @@ import pytest
 
 from carp_agent.apply.configurator import Outcome
 from carp_agent.apply.rollout import Rollout
-from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.report.readiness import Readiness
 from carp_agent.report.reporter import Reporter
+from carp_common.documents.schema import read
+from carp_common.objects.detour_report import DetourReport
+from lab.fakes.watched import watched_node
 from unit.fake_daemon import group_status, status_document
 
 
@@ -17,12 +19,12 @@ def review(
     """Review a pod whose CarpNode has the groups a and b. ``former`` are those in the report of the previous pod."""
     readiness = readiness or Readiness(has_detour=True)
     spec, status = ({"groups": [{"name": name} for name in names]} for names in ("ab", former))
-    node = CarpNode("n", "uid", 2, spec, status) if exists else None
+    node = watched_node("n", "uid", 2, spec, status) if exists else None
     rollout, reporter = Rollout(30), Reporter()
     document = status_document(*map(group_status, running or ""))
     document["config"]["generation"] = generation
     reporter.receive_untrusted(None if running is None else document)
-    reporter.receive_detour({"active": False} if detour is None else detour)
+    reporter.receive_detour(read(DetourReport, {"active": False} if detour is None else detour))
     if node:
         rollout.found(node)
         rollout.ended(Outcome(without_keys=frozenset(without_keys)), node, 0)

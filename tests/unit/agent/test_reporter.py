@@ -7,12 +7,15 @@ import pytest
 
 import carp_agent
 from carp_agent.apply.rollout import Rollout
-from carp_agent.carpnode import CarpNode
 from carp_agent.errors import ApiError
 from carp_agent.report.reporter import Reporter
+from carp_common.documents.schema import read, write
+from carp_common.objects.detour_report import DetourReport
+from carp_common.objects.group_report import HandoverResult
+from lab.fakes.watched import watched_node
 from unit.fake_daemon import group_status, status_document
 
-NODE = CarpNode("a", "uid", 1, {}, {})
+NODE = watched_node("a", "uid", 1, {}, {})
 
 
 @pytest.fixture
@@ -31,19 +34,19 @@ def next_report(reporter, handovers, now=0.0):
 
 def test_an_unresponsive_host_is_reported_despite_the_backoff_of_earlier_reports(reporter):
     reporter.ended(next_report(reporter, {}), ApiError("not ready", status=503), now=0.0)
-    reporter.receive_detour({"active": True})
+    reporter.receive_detour(read(DetourReport, {"active": True}))
     assert next_report(reporter, {}) is None
     detour = {"active": True, "avoidedHosts": [{"name": "b", "state": "Silent", "since": "2026-03-01T12:05:00Z"}]}
-    reporter.receive_detour(detour)
-    assert next_report(reporter, {}).status["detour"] == detour
+    reporter.receive_detour(read(DetourReport, detour))
+    assert write(next_report(reporter, {}).status)["detour"] == detour
 
 
 def test_the_result_of_a_handover_is_reported_without_news_from_the_sidecar(reporter):
     handovers = {}
     reporter.ended(next_report(reporter, handovers), None, now=0.0)
     assert next_report(reporter, handovers) is None
-    handovers["intranet"] = {"id": "1", "result": "Refused"}
-    assert next_report(reporter, handovers).status["groups"][0]["handover"] == handovers["intranet"]
+    handovers["intranet"] = HandoverResult("1", "Refused")
+    assert write(next_report(reporter, handovers).status)["groups"][0]["handover"] == {"id": "1", "result": "Refused"}
 
 
 @pytest.mark.parametrize("parked", [True, False])
@@ -51,16 +54,16 @@ def test_parking_is_reported_even_if_the_sidecar_exits_before_the_next_report(re
     next_report(reporter, {})
     reporter.receive_untrusted(status_document(group_status(state="MASTER", parked=parked)))
     reporter.receive_untrusted(None)
-    assert next_report(reporter, {}).status["groups"][0].get("parked", False) == parked
+    assert write(next_report(reporter, {}).status)["groups"][0].get("parked", False) == parked
 
 
 @pytest.mark.parametrize("groups, period_s", [(1, 20), (40, 20), (100, 50)])
 def test_an_unchanged_status_is_written_again_after_the_period_that_it_announces(reporter, groups, period_s):
     reporter.receive_untrusted(status_document(*(group_status(f"g{number}") for number in range(groups))))
     report = next_report(reporter, {})
-    assert report.status["heartbeat"]["periodSeconds"] == period_s
+    assert write(report.status)["heartbeat"]["periodSeconds"] == period_s
     reporter.ended(report, None, now=0.0)
-    reporter.found(CarpNode("a", "uid", 1, {}, report.status))
+    reporter.found(watched_node("a", "uid", 1, {}, write(report.status)))
     assert next_report(reporter, {}, period_s - 0.1) is None
     reporter.ended(next_report(reporter, {}, period_s), ApiError("no", status=401), period_s)
     assert period_s < reporter.due < period_s + 1
@@ -69,7 +72,7 @@ def test_an_unchanged_status_is_written_again_after_the_period_that_it_announces
 def test_a_report_that_was_not_stored_whole_is_repeated_unchanged_so_that_it_causes_no_further_event(reporter):
     report = next_report(reporter, {})
     reporter.ended(report, None, now=0.0)
-    reporter.found(CarpNode("a", "uid", 1, {}, report.status | {"sidecar": {}}))
+    reporter.found(watched_node("a", "uid", 1, {}, write(report.status) | {"sidecar": {}}))
     assert next_report(reporter, {}, 5) is report
     reporter.ended(report, None, now=5.0)
     assert reporter.due == 20

@@ -7,6 +7,7 @@ import pytest
 from carp_agent.apply.configurator import Outcome
 from carp_agent.apply.rollout import Rollout
 from carp_agent.carpnode import CarpNode
+from lab.fakes.watched import watched_node
 from unit.agent.fake_api import group
 
 STARTED = "2026-03-01T12:00:00Z"
@@ -17,7 +18,7 @@ REFUSED = Outcome(("group[0].vhid: is 300",), refused=True)
 
 def node(generation: int = 1, uid: str = "u", version: str = "v1") -> CarpNode:
     status = {"groups": [{"name": "intranet", "version": "v0"}]}
-    return CarpNode("a", uid, generation, {"groups": [group(version=version)]}, status)
+    return watched_node("a", uid, generation, {"groups": [group(version=version)]}, status)
 
 
 @pytest.fixture

@@ -6,10 +6,12 @@ from itertools import pairwise
 import pytest
 
 from carp_agent.apply.rollout import Rollout
-from carp_agent.carpnode import CarpNode
 from carp_agent.report.reporter import Reporter
+from carp_common.documents.schema import read, write
+from carp_common.objects.detour_report import DetourReport
 from carp_common.runtime.times import write_time
 from carp_operator.api.node import read_carp_node
+from lab.fakes.watched import watched_node
 from unit.fake_daemon import group_status, status_document
 
 BUDGET_BYTES = 2_000_000
@@ -23,13 +25,13 @@ class Agent:
     """The reporter of one agent, whose CarpNode has ``size_bytes``. It has written its first report at the time 0."""
 
     def __init__(self, name="a", *, nodes, size_bytes, groups=1, detour=PROBING):
-        self._node = CarpNode(name, "uid", 1, {}, {}, size_bytes)
+        self._node = watched_node(name, "uid", 1, {}, {}, size_bytes)
         self._rollout = Rollout(30.0)
         self._rollout.found(self._node)
         self.reporter = Reporter()
         self.reporter.receive_node_count(nodes)
         self.reporter.found(self._node)
-        self.reporter.receive_detour(detour)
+        self.reporter.receive_detour(read(DetourReport, detour))
         self.reporter.receive_untrusted(status_document(*(group_status(f"g{number}") for number in range(groups))))
         self.first_status = self.write(0.0)
 
@@ -38,7 +40,7 @@ class Agent:
         report = self.reporter.next_untrusted(self._rollout, {}, "", write_time(EPOCH + now), now)
         if report:
             self.reporter.ended(report, None, now)
-        return report and report.status
+        return report and write(report.status)
 
     def heartbeats(self, until_s):
         """Yield the time and the status of each report."""
@@ -74,7 +76,7 @@ def test_a_cluster_that_grows_keeps_the_period_that_a_report_has_announced():
     report = agent.reporter.next_untrusted(agent._rollout, {}, "", write_time(20), 20)
     agent.reporter.receive_node_count(100)
     agent.reporter.ended(report, None, 20)
-    assert agent.reporter.due == 20 + report.status["heartbeat"]["periodSeconds"]
+    assert agent.reporter.due == 20 + write(report.status)["heartbeat"]["periodSeconds"]
 
 
 @pytest.mark.parametrize("size_bytes", [35_000, 300_000])
@@ -94,7 +96,7 @@ def test_an_outage_of_the_api_server_does_not_align_the_heartbeats():
 @pytest.mark.parametrize("nodes, waits", [(10, False), (100, True)])
 def test_only_in_a_large_cluster_does_the_report_of_a_silent_host_wait_for_a_turn(nodes, waits):
     agent = Agent(nodes=nodes, size_bytes=93_000)
-    agent.reporter.receive_detour(PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]})
+    agent.reporter.receive_detour(read(DetourReport, PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]}))
     assert (agent.write(10.0) is None) == waits
 
 
@@ -102,7 +104,7 @@ def test_a_node_whose_sidecar_has_stopped_never_waits_for_a_turn():
     agent = Agent(nodes=100, size_bytes=93_000)
     agent.reporter.receive_untrusted(None)
     assert agent.write(10.0)
-    agent.reporter.receive_detour(PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]})
+    agent.reporter.receive_detour(read(DetourReport, PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]}))
     assert agent.write(20.0)
 
 
@@ -110,7 +112,9 @@ def test_nodes_that_see_the_same_silent_host_report_it_at_different_times():
     agents = [Agent(f"node-{number}", nodes=100, size_bytes=93_000) for number in range(5)]
     for agent in agents:
         agent.write(1000.0)
-        agent.reporter.receive_detour(PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]})
+        agent.reporter.receive_detour(
+            read(DetourReport, PROBING | {"avoidedHosts": [{"name": "b", "state": "Silent"}]})
+        )
         assert agent.write(1001.0) is None
     assert len({agent.reporter.due for agent in agents}) == len(agents)
 

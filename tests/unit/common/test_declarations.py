@@ -3,7 +3,6 @@
 from typing import get_args, get_type_hints, is_typeddict
 
 from carp_common.documents.group_entry import GroupEntry
-from carp_common.status.detour import DetourFields
 from carp_operator.api.node_schema import node_crd
 
 PARTS = node_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
@@ -24,10 +23,6 @@ def stored(schema, prefix=""):
     for name, inner in schema.get("items", schema).get("properties", {}).items():
         yield prefix + name
         yield from stored(inner, f"{prefix}{name}.")
-
-
-def test_a_carp_node_stores_the_status_of_the_detour():
-    assert set(declared(DetourFields)) == {"withoutRules", *stored(PARTS["status"]["properties"]["detour"])}
 
 
 def test_a_carp_node_stores_the_entry_of_a_group():

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from carp_common.documents.detour_view import REWRITE_S, STATUS_FILE, VIEW_FILE, Frontend, View, encode, packed
+from carp_common.objects.detour_report import NO_DETOUR
 from carp_common.runtime.logs import Log
 from carp_detour import loop
 from carp_detour.liveness.snapshot import HostSnapshot
@@ -28,7 +29,7 @@ class Part:
         self.calls.append("renew")
 
     def status(self):
-        return {}
+        return NO_DETOUR
 
 
 @pytest.fixture(autouse=True)

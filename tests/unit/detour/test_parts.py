@@ -7,6 +7,7 @@ import pytest
 
 from carp_common.documents.departure import DEPARTURE_FILE, REMOVED, REPLACED
 from carp_common.documents.detour_view import Endpoint, Frontend, Host, Spread, Subnet, View, packed
+from carp_common.documents.schema import write
 from carp_common.kernel import netlink
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
@@ -129,17 +130,17 @@ def test_a_write_that_the_kernel_refuses_is_reported_and_repeated(tables):
     part = resetter(tables.kernel())
     tables.error = PermissionError(1, "Operation not permitted")
     part.update(VIEW, HEALTHY)
-    assert "Operation not permitted" in part.status()["problems"][0]
+    assert "Operation not permitted" in write(part.status())["problems"][0]
     tables.error = None
     part.renew()
-    assert (part.status(), set(tables.handles)) == ({"problems": []}, {"waiting"})
+    assert (write(part.status()), set(tables.handles)) == ({}, {"waiting"})
 
 
 def test_an_address_on_a_bridge_is_not_spread(tables):
     tables.uplink = Uplink(is_bridge=True)
     part = Spreader(tables.kernel())
     part.update(VIEW, HEALTHY)
-    assert "on a bridge" in part.status()["spread"][0]["problem"]
+    assert "on a bridge" in write(part.status())["spread"][0]["problem"]
     assert "slots" not in tables.handles
 
 
@@ -159,7 +160,7 @@ def test_an_error_of_the_drainer_is_a_handover_warning(tables, tmp_path):
 
     part = Drainer(tmp_path, tables.kernel()._replace(local_addresses=fail))
     part.update(VIEW, HEALTHY)
-    status = wait_until(part.status, 10, "the drainer reports")
+    status = wait_until(lambda: write(part.status()), 10, "the drainer reports")
     part.close(None)
     assert (
         status["handoverWarnings"] == status["problems"] == ["open connections may break in a handover: no addresses"]

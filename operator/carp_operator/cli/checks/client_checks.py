@@ -11,7 +11,8 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Any, NamedTuple
 
-from carp_operator.api.outages import outage_of, read_outages
+from carp_common.objects import k8s
+from carp_operator.api.outages import outage_of
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.service import Service
 from carp_operator.cli.checks.share_checks import TIMEOUT_S, Trial, try_shares
@@ -127,9 +128,9 @@ def _spread_hint(target: _Target, error: int, policies_of: Policies) -> str:
 
 def _isolating_policies(service: Service, policies_of: Policies) -> list[str]:
     return [
-        policy["metadata"]["name"]
-        for policy in policies_of(service.namespace)
-        if _may_isolate(policy.get("spec") or {}, service.selector)
+        policy.metadata.name
+        for policy in k8s.read_all(k8s.NetworkPolicy, policies_of(service.namespace))
+        if _may_isolate(policy.spec, service.selector)
     ]
 
 
@@ -176,14 +177,14 @@ def _targets(snapshot: Snapshot) -> Iterator[_Target]:
 
 def _slots(snapshot: Snapshot, group: GroupSnapshot, address: str) -> dict[str, int]:
     master = snapshot.carp_nodes.get(group.master)
-    report = master.detour.spread.get(address) if master else None
-    return {node: slots for node, slots in report.slots.items() if slots} if report else {}
+    report = master.detour.spread_at(address) if master else None
+    return {node.name: node.slots for node in report.nodes if node.slots} if report else {}
 
 
 def _known_cause(target: _Target, snapshot: Snapshot, explained: Container[str]) -> str:
     """Return the cause of a failed connection if a status reports it, or an empty string."""
     group = target.group
-    if outage := outage_of(target.service.key, read_outages(group.status)):
+    if outage := outage_of(target.service.key, group.status.unserved):
         return f"see {group.name} above" if group.name in explained else outage.message
     degraded = group.conditions.get(ConditionType.DEGRADED)
     if degraded and degraded.reason == Reason.ADDRESS_TAKEN:
@@ -221,8 +222,8 @@ def _likely_causes(target: _Target, error: int, policies_of: Policies, *, has_wa
     return f"check {', '.join(causes[:-1])} and {causes[-1]}"
 
 
-def _may_isolate(policy: Mapping[str, Any], selector: Mapping[str, str]) -> bool:
+def _may_isolate(policy: k8s.NetworkPolicySpec, selector: Mapping[str, str]) -> bool:
     """Return whether a NetworkPolicy may limit who connects to the pods with this selector."""
-    labels = (policy.get("podSelector") or {}).get("matchLabels") or {}
+    labels = policy.pod_selector.match_labels
     contradicts = any(selector.get(key, value) != value for key, value in labels.items())
-    return "Ingress" in (policy.get("policyTypes") or ["Ingress"]) and not contradicts
+    return "Ingress" in (policy.policy_types or ["Ingress"]) and not contradicts

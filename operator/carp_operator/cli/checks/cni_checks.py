@@ -13,6 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 from typing import Any
 
+from carp_common.documents.schema import salvage
+from carp_common.objects import k8s
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.node_addresses import CALICO_REMEDY
 from carp_operator.cli.health.findings import Finding, Level
@@ -61,12 +63,8 @@ def check_calico(
 
     kubecarp keeps Calico's default method from doing that, but cannot protect every other method.
     """
-    containers = daemon_set["spec"]["template"]["spec"]["containers"]
-    settings = {
-        entry["name"]: entry.get("value", "")
-        for container in containers
-        for entry in container.get("env") or ()
-    }
+    containers = salvage(k8s.Workload, daemon_set).spec.template.spec.containers
+    settings = {entry.name: entry.value for container in containers for entry in container.env}
     for version, variable in ((4, "IP"), (6, "IP6")):
         method = settings.get(f"{variable}_AUTODETECTION_METHOD", "")
         addresses = [
@@ -126,8 +124,8 @@ def check_host_endpoints(
     A HostEndpoint covers either one interface or all. Packets to a virtual MAC arrive on a device
     of their own, so a HostEndpoint for the NIC does not see them.
     """
-    specs = [endpoint.get("spec") or {} for endpoint in endpoints]
-    partly_covered = {spec.get("node") for spec in specs if spec.get("interfaceName") != "*"}
+    specs = [endpoint.spec for endpoint in k8s.read_all(k8s.HostEndpoint, endpoints)]
+    partly_covered = {spec.node for spec in specs if spec.interface_name != "*"}
     # ``macAddress: Auto`` is included, because a member may choose the virtual MAC.
     with_device = [group for group in groups if group.mac_address is not MacAddress.INTERFACE]
     members = {member.node for group in with_device for member in group.members}

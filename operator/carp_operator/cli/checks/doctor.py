@@ -23,6 +23,8 @@ from typing import Any
 
 import click
 
+from carp_common.documents.schema import salvage
+from carp_common.objects import k8s
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import CarpGroup, read_group
 from carp_operator.api.reasons import Note
@@ -203,7 +205,8 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
     node_list = list((nodes or {}).values())
     yield from cni_checks.check_nodes(node_list, groups, snapshot.carp_nodes)
     yield from check_platform(
-        cluster.foreign_objects(paths.nodes()) or [], has_pools=bool(cluster.pools(optional=True))
+        k8s.read_all(k8s.Node, cluster.foreign_objects(paths.nodes()) or ()),
+        has_pools=bool(cluster.pools(optional=True)),
     )
     yield from _check_node_ports(cluster, groups)
     yield from _check_specs(cluster, snapshot)
@@ -215,7 +218,7 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
             "kube-proxy",
             paths.config_maps(),
             "kube-proxy",
-            lambda body: cni_checks.check_kube_proxy(body.get("data") or {}),
+            lambda body: cni_checks.check_kube_proxy(salvage(k8s.DataObject, body).data),
         ),
         (
             "Calico",
@@ -227,7 +230,9 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
             "Cilium",
             paths.config_maps(),
             "cilium-config",
-            lambda body: cni_checks.check_cilium(body.get("data") or {}, node_list, groups),
+            lambda body: cni_checks.check_cilium(
+                salvage(k8s.DataObject, body).data, node_list, groups
+            ),
         ),
     ]
     for program, path, name, check in checks:
@@ -262,7 +267,7 @@ def _check_specs(cluster: Cluster, snapshot: Snapshot) -> Iterator[Finding]:
         for warning in spec_warnings(group, snapshot.nodes):
             yield Finding(Level.NOTE, group.name, warning)
     config_maps = cluster.foreign_objects(paths.config_maps(), "cilium-config") or [{}]
-    yield from check_service_proxy(snapshot, groups, config_maps[0].get("data") or {})
+    yield from check_service_proxy(snapshot, groups, salvage(k8s.DataObject, config_maps[0]).data)
 
 
 def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iterator[Finding]:

@@ -126,9 +126,9 @@ def _report_findings(
             yield Finding(
                 Level.LOOK,
                 Note.OUTDATED_VIEW,
-                f"its view of the Services is old, because {carp_node.outdated_view}",
+                f"its view of the Services is old, because {carp_node.status.outdated_view}",
             )
-        for problem in carp_node.problems:
+        for problem in carp_node.status.problems:
             if _concerns(problem, groups):
                 yield Finding(Level.LOOK, Note.PROBLEM, problem)
     elif carp_node is not None and carp_node.spec_groups:
@@ -277,7 +277,7 @@ def warning_findings(
             addresses = [address for group in of_groups for address in addresses_of(group)]
             yield name, _warning_finding(warning, origin.code, of_groups, addresses)
         shown = {origin.text or warning.message for warning, origin in affected}
-        for logged in carp_node.logged_warnings:
+        for logged in carp_node.status.logged_warnings:
             logged_at = parse_time(logged.time) or 0.0
             # An older warning is about a deleted group of the same name.
             created = parse_time(by_name[logged.group].created) if logged.group in by_name else None

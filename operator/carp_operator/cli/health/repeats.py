@@ -171,7 +171,7 @@ def _outage_without_cause(group: GroupSnapshot, failing_checks: Collection[str])
     The finding for the condition Degraded follows, with the cause and the remedy for a check.
     """
     # The outage is about the master in the status, even if the nodes report a newer one.
-    effect = cannot_serve(group.status["master"]["node"])
+    effect = cannot_serve(group.status.master_node)
     if group.pool and KUBE_PROXY_CHECK in failing_checks:
         return f"{effect}, because of the Service proxy; {START_THE_PROXY}"
     return effect

@@ -44,7 +44,7 @@ def findings_by_service(
     # the first Service. It is only a note, because the master still serves the address.
     services_by_fault: dict[str, list[str]] = {}
     for service in filter(is_not_spread, services):
-        fault = str(service.spread_condition.get("message", ""))
+        fault = service.spread_condition.message
         services_by_fault.setdefault(fault, []).append(service.key)
     for fault, (key, *others) in services_by_fault.items():
         also = f" (also {listed(others)})" if others else ""
@@ -71,16 +71,16 @@ def link_to_pools(
 def is_not_spread(service: Service) -> bool:
     """Return whether a Service that asks for a spread address is not spread, due to a fault."""
     return (
-        service.spread_condition.get("status") == "False"
-        and service.spread_condition.get("reason") not in _HARMLESS_SPREAD_REASONS
+        service.spread_condition.status == "False"
+        and service.spread_condition.reason not in _HARMLESS_SPREAD_REASONS
     )
 
 
 def _service_findings(service: Service) -> Iterable[Finding]:
     condition = service.condition
-    is_assigned = condition.get("reason", ServiceReason.ASSIGNED) == ServiceReason.ASSIGNED
-    if not is_assigned and condition.get("message"):
-        yield Finding(Level.LOOK, str(condition["reason"]), str(condition["message"]))
+    is_assigned = condition.reason in ("", ServiceReason.ASSIGNED)
+    if not is_assigned and condition.message:
+        yield Finding(Level.LOOK, condition.reason, condition.message)
     if service.addresses:
         yield from egress_findings(service)
 
@@ -88,17 +88,17 @@ def _service_findings(service: Service) -> Iterable[Finding]:
 def egress_findings(service: Service) -> Iterable[Finding]:
     """Yield a finding if the Service asks for egress, and its pods do not use its address."""
     condition = service.egress.condition
-    if condition.get("status") == "False":
-        reason = str(condition.get("reason"))
+    if condition.status == "False":
+        reason = condition.reason
         level = Level.NOTE if reason == EgressReason.NO_PODS else Level.LOOK
         waits_for_address = reason == EgressReason.PENDING and not service.addresses
         cause = service.condition if waits_for_address else condition
-        yield Finding(level, reason, f"egress: {cause.get('message')}")
+        yield Finding(level, reason, f"egress: {cause.message}")
 
 
 def findings_of_pool(pool: CarpPool) -> Iterable[Finding]:
     """Yield the findings from the conditions of a pool."""
-    conditions = pool.status.get("conditions") or ()
+    conditions = pool.status.conditions
     if not conditions:
         yield Finding(
             Level.LOOK,
@@ -107,6 +107,6 @@ def findings_of_pool(pool: CarpPool) -> Iterable[Finding]:
             "does it run, and with loadBalancer.enabled=true?",
         )
     for condition in conditions:
-        if condition["type"] == ConditionType.READY and condition["reason"] != PoolReason.SERVING:
-            level = Level.NOTE if condition["reason"] in _HARMLESS_POOL_REASONS else Level.LOOK
-            yield Finding(level, str(condition["reason"]), str(condition["message"]))
+        if condition.type == ConditionType.READY and condition.reason != PoolReason.SERVING:
+            level = Level.NOTE if condition.reason in _HARMLESS_POOL_REASONS else Level.LOOK
+            yield Finding(level, condition.reason, condition.message)

@@ -1,7 +1,7 @@
 """Reads the progress of connection draining (``drainFor``) from the report of a node."""
 
+from carp_common.objects.group_report import GroupReport
 from carp_common.runtime.output import shell_quote
-from carp_common.status.group_report import GroupReport
 from carp_common.status.sidecar import DrainingState
 from carp_operator.api.node import CarpNode
 from carp_operator.cli.text import count, listed
@@ -13,12 +13,12 @@ _EXACT_UP_TO = 10
 def reports(node: CarpNode | None) -> list[GroupReport]:
     """Return the reports of the groups whose connections can drain on this node."""
     groups = node.groups.values() if node else ()
-    return [report for report in groups if report.draining not in ("", DrainingState.OFF)]
+    return [report for report in groups if report.draining.state not in ("", DrainingState.OFF)]
 
 
 def connections(node: CarpNode | None) -> int:
     """Return about how many connections the node still serves as a former master."""
-    return sum(report.draining_connections for report in reports(node))
+    return sum(report.draining.connections for report in reports(node))
 
 
 def describe(name: str, node: CarpNode | None) -> str:
@@ -48,12 +48,12 @@ def resets(node: CarpNode | None) -> dict[str, str]:
     """Return a message for each group that could not finish all connections of its last move."""
     return {
         report.name: f"the last move of {report.name} reset "
-        f"{count(report.draining_reset, 'connection', 'connections')}, "
-        f"because {report.draining_reason}"
+        f"{count(report.draining.reset, 'connection', 'connections')}, "
+        f"because {report.draining.reason}"
         for report in reports(node)
-        if report.draining_reset
+        if report.draining.reset
     }
 
 
 def _in_state(node: CarpNode | None, state: DrainingState) -> list[str]:
-    return [report.name for report in reports(node) if report.draining == state]
+    return [report.name for report in reports(node) if report.draining.state == state]

@@ -1,9 +1,10 @@
 """Parses the pods of the DaemonSet, which show restarts and agents that cannot report. No IO."""
 
 import math
-from collections.abc import Iterable, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Iterable
+from typing import NamedTuple
 
+from carp_common.objects import k8s
 from carp_operator.api.group import parse_time
 from carp_protocol.election.timing import PARKED_S
 
@@ -40,49 +41,37 @@ class NodePod(NamedTuple):
         return now > self.agent_overdue_at
 
 
-def read_node_pods(bodies: Iterable[Mapping[str, Any]]) -> dict[str, NodePod]:
+def read_node_pods(pods: Iterable[k8s.Pod]) -> dict[str, NodePod]:
     """Return the newest pod of each node."""
-    pods = {}
-    for body in sorted(bodies, key=lambda body: body["metadata"].get("creationTimestamp", "")):
-        if node := body["spec"].get("nodeName"):
-            pods[node] = _read_pod(body)
-    return pods
+    oldest_first = sorted(pods, key=lambda pod: pod.metadata.creation_timestamp)
+    return {pod.spec.node_name: _read_pod(pod) for pod in oldest_first if pod.spec.node_name}
 
 
-def _read_pod(body: Mapping[str, Any]) -> NodePod:
+def _read_pod(stored: k8s.Pod) -> NodePod:
     """Read when the pod was replaced, and when its agent should have been ready.
 
     A container restart is a fault, so it does not count as a replacement.
     An unready agent counts only beside a ready sidecar. Otherwise the sidecar is the cause.
     """
-    metadata = body["metadata"]
-    pod = NodePod(metadata["name"], metadata.get("namespace", ""))
-    if deadline := parse_time(metadata.get("deletionTimestamp") or ""):
-        return pod._replace(replaced_at=deadline - metadata.get("deletionGracePeriodSeconds", 0))
-    containers = {one["name"]: one for one in body["status"].get("containerStatuses") or ()}
-    if not any(one.get("restartCount") for one in containers.values()):
-        pod = pod._replace(replaced_at=parse_time(metadata.get("creationTimestamp") or ""))
-    is_ready, since = _readiness(body)
-    if is_ready:
+    metadata = stored.metadata
+    pod = NodePod(metadata.name, metadata.namespace)
+    if deadline := parse_time(metadata.deletion_timestamp):
+        return pod._replace(replaced_at=deadline - metadata.deletion_grace_period_seconds)
+    containers = {one.name: one for one in stored.status.container_statuses}
+    if not any(one.restart_count for one in containers.values()):
+        pod = pod._replace(replaced_at=parse_time(metadata.creation_timestamp))
+    readiness = stored.status.condition("Ready")
+    since = parse_time(readiness.last_transition_time) or 0.0
+    if readiness.status == "True":
         return pod._replace(ready_at=since)
-    agent = containers.get("agent", {})
-    running = (agent.get("state") or {}).get("running")
-    if running and not agent.get("ready") and containers.get("sidecar", {}).get("ready"):
-        started_at = parse_time(running.get("startedAt") or "") or 0.0
+    ready = {name for name, one in containers.items() if one.ready}
+    running = containers["agent"].state.running if "agent" in containers else None
+    if running and "agent" not in ready and "sidecar" in ready:
+        started_at = parse_time(running.started_at) or 0.0
         pod = pod._replace(agent_overdue_at=max(started_at + _READY_S, since + _PROBE_S))
     return pod
 
 
-def is_unready(body: Mapping[str, Any]) -> bool:
+def is_unready(pod: k8s.Pod) -> bool:
     """Whether a pod is reported as not ready. A new mirror pod has no conditions yet."""
-    conditions = (body.get("status") or {}).get("conditions") or ()
-    return any(one.get("type") == "Ready" and one.get("status") != "True" for one in conditions)
-
-
-def _readiness(body: Mapping[str, Any]) -> tuple[bool, float]:
-    """Return whether the pod is ready, and when that last changed."""
-    for condition in body["status"].get("conditions") or ():
-        if condition.get("type") == "Ready":
-            since = parse_time(condition.get("lastTransitionTime") or "") or 0.0
-            return condition.get("status") == "True", since
-    return False, 0.0
+    return pod.status.condition("Ready").status not in ("", "True")

@@ -66,4 +66,4 @@ def awaited_pools(
 
 
 def _waits(service: Service) -> bool:
-    return service.condition.get("reason") in _REASONS_OF_POOLS
+    return service.condition.reason in _REASONS_OF_POOLS

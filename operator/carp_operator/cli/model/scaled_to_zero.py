@@ -6,9 +6,8 @@ no workload, or whose workloads the user may not read, is not scaled to zero.
 
 from collections.abc import Collection, Iterable
 
-from carp_common.documents.json_types import Json
-from carp_common.status.group_report import MAX_OUTAGES
-from carp_operator.api.outages import read_outages
+from carp_common.objects import k8s
+from carp_common.objects.group_report import MAX_OUTAGES
 from carp_operator.api.reasons import Reason
 from carp_operator.api.service import Service
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
@@ -19,39 +18,35 @@ def without_pods(groups: Iterable[GroupSnapshot], services: Collection[Service])
     keys: set[str] = set()
     addresses: set[str] = set()
     for group in groups:
-        for outage in read_outages(group.status):
+        for outage in group.status.unserved:
             keys.add(outage.service)
             if outage.reason == Reason.NO_LOCAL_POD:
                 addresses.update(group.addresses)
     return [one for one in services if one.key in keys or addresses & set(map(str, one.addresses))]
 
 
-def wants_no_pod(service: Service, workloads: Iterable[Json]) -> bool:
+def wants_no_pod(service: Service, workloads: Iterable[k8s.Workload]) -> bool:
     """Return whether the Service selects the pods of some workloads, and all have no replicas."""
     replicas = [
-        body["spec"].get("replicas")
-        for body in workloads
-        if service.selector and service.selector.items() <= _pod_labels(body).items()
+        workload.spec.replicas
+        for workload in workloads
+        if service.selector
+        and service.selector.items() <= workload.spec.template.metadata.labels.items()
     ]
     return set(replicas) == {0}
 
 
-def _pod_labels(workload: Json) -> Json:
-    return ((workload["spec"].get("template") or {}).get("metadata") or {}).get("labels") or {}
-
-
-def has_pod(pods: Iterable[Json]) -> bool:
+def has_pod(pods: Iterable[k8s.Pod]) -> bool:
     """Return whether one of the pods should be ready: it has not ended, and is not deleted."""
     return any(
-        not pod["metadata"].get("deletionTimestamp")
-        and (pod.get("status") or {}).get("phase") not in {"Succeeded", "Failed"}
+        not pod.metadata.deletion_timestamp and pod.status.phase not in {"Succeeded", "Failed"}
         for pod in pods
     )
 
 
 def explaining_services(group: GroupSnapshot, snapshot: Snapshot) -> list[str]:
     """Return the Services that are scaled to zero, if they explain all outages of the group."""
-    outages = read_outages(group.status)
+    outages = group.status.unserved
     reasons = {outage.reason for outage in outages}
     # A full list may have left out other outages.
     if not reasons <= {Reason.NO_READY_POD, Reason.NO_LOCAL_POD} or len(outages) >= MAX_OUTAGES:

@@ -4,10 +4,10 @@ This is the first thing that goes wrong in a new installation, and kubecarp's ow
 report it, because they do not run.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
+from carp_common.objects import k8s
 from carp_operator.cli.text import listed
 
 PART_OF_KUBECARP = "app.kubernetes.io/part-of=kubecarp"
@@ -48,35 +48,29 @@ class PodProblem:
     sentence: str
 
 
-def read_workload(body: Mapping[str, Any]) -> Workload:
-    """Parse a Deployment or a DaemonSet.
-
-    The items of a list do not name their kind, so we try the fields of both kinds. Each field
-    exists in only one of them.
-    """
-    metadata = body["metadata"]
-    status = body.get("status") or {}
+def read_workload(stored: k8s.Workload) -> Workload:
+    """Summarize a Deployment or a DaemonSet. Each count is in the fields of only one of them."""
+    status = stored.status
     return Workload(
-        name=metadata["name"],
-        namespace=metadata["namespace"],
-        component=_component(body),
-        wanted=body["spec"].get("replicas") or status.get("desiredNumberScheduled", 0),
-        made=status.get("replicas") or status.get("currentNumberScheduled", 0),
-        ready=status.get("readyReplicas") or status.get("numberReady", 0),
-        version=(metadata.get("labels") or {}).get("app.kubernetes.io/version", ""),
-        reset_after=_option(body, "--reset-after="),
+        name=stored.metadata.name,
+        namespace=stored.metadata.namespace,
+        component=_component(stored),
+        wanted=stored.spec.replicas or status.desired_number_scheduled,
+        made=status.replicas or status.current_number_scheduled,
+        ready=status.ready_replicas or status.number_ready,
+        version=stored.metadata.labels.get("app.kubernetes.io/version", ""),
+        reset_after=_option(stored.spec.template, "--reset-after="),
     )
 
 
-def _option(workload: Mapping[str, Any], prefix: str) -> str:
-    """Return the value of an option in the arguments of a workload's containers, or ""."""
-    pod = (workload["spec"].get("template") or {}).get("spec") or {}
-    arguments = (word for one in pod.get("containers") or () for word in one.get("args") or ())
+def _option(pod: k8s.Pod, prefix: str) -> str:
+    """Return the value of an option in the arguments of a pod's containers, or ""."""
+    arguments = (word for container in pod.spec.containers for word in container.args)
     return next((word.removeprefix(prefix) for word in arguments if word.startswith(prefix)), "")
 
 
 def find_pod_problems(
-    workload: Workload, pods: Iterable[Mapping[str, Any]], refusals: Sequence[tuple[str, str]]
+    workload: Workload, pods: Iterable[k8s.Pod], refusals: Sequence[tuple[str, str]]
 ) -> Iterator[PodProblem]:
     """Yield the problems of a workload. ``pods`` may include those of other workloads.
 
@@ -88,19 +82,20 @@ def find_pod_problems(
     if notes and workload.made < workload.wanted:
         yield PodProblem(workload, "FailedCreate", _explain_failed_create(workload, notes[-1]))
     own_pods = [pod for pod in pods if _component(pod) == workload.component]
-    messages = filter(None, map(_unschedulable_message, own_pods))
-    if message := next(messages, None):
+    conditions = (condition for pod in own_pods for condition in pod.status.conditions)
+    messages = (one.message for one in conditions if one.reason == "Unschedulable")
+    if message := next(filter(None, messages), None):
         yield PodProblem(workload, "Unschedulable", f"no node fits its pod: {message}")
     yield from _container_problems(workload, own_pods)
 
 
-def is_node_pod(pod: Mapping[str, Any]) -> bool:
+def is_node_pod(pod: k8s.Pod) -> bool:
     """Return whether the pod belongs to the DaemonSet."""
     return _component(pod) in AGENT_COMPONENTS
 
 
-def _component(body: Mapping[str, Any]) -> str:
-    return str((body["metadata"].get("labels") or {}).get(_COMPONENT, ""))
+def _component(stored: k8s.Object) -> str:
+    return stored.metadata.labels.get(_COMPONENT, "")
 
 
 def _explain_failed_create(workload: Workload, note: str) -> str:
@@ -119,56 +114,41 @@ def _explain_failed_create(workload: Workload, note: str) -> str:
     return f"Pod Security refuses its pods; run `{label}`, and then `{restart}`"
 
 
-def _unschedulable_message(pod: Mapping[str, Any]) -> str | None:
-    for condition in pod["status"].get("conditions") or ():
-        if condition.get("reason") == "Unschedulable":
-            return str(condition.get("message") or "")
-    return None
-
-
-def _container_problems(
-    workload: Workload, pods: Iterable[Mapping[str, Any]]
-) -> Iterator[PodProblem]:
+def _container_problems(workload: Workload, pods: Iterable[k8s.Pod]) -> Iterator[PodProblem]:
     """Yield one problem for each reason for which containers wait.
 
     One cause usually stops the pods on all nodes, so the first container serves as the example.
     """
-    waiting: dict[str, list[tuple[Mapping[str, Any], Mapping[str, Any]]]] = {}
+    waiting: dict[str, list[tuple[k8s.Pod, k8s.ContainerStatus]]] = {}
     for pod in pods:
-        for container in pod["status"].get("containerStatuses") or ():
-            reason = _waiting_state(container).get("reason", "")
+        for container in pod.status.container_statuses:
+            reason = container.state.waiting.reason
             if reason not in _STARTING:
                 code = "NoImage" if reason in _NO_IMAGE else reason
                 waiting.setdefault(code, []).append((pod, container))
     for code, containers in waiting.items():
-        nodes = listed(sorted({pod["spec"]["nodeName"] for pod, _ in containers}))
+        nodes = listed(sorted({pod.spec.node_name for pod, _ in containers}))
         pod, container = containers[0]
         yield PodProblem(workload, code, _explain_waiting(code, nodes, pod, container))
 
 
-def _waiting_state(container: Mapping[str, Any]) -> Mapping[str, Any]:
-    return (container.get("state") or {}).get("waiting") or {}
-
-
-def _explain_waiting(
-    code: str, nodes: str, pod: Mapping[str, Any], container: Mapping[str, Any]
-) -> str:
-    kubectl = f"kubectl -n {pod['metadata']['namespace']}"
-    name = pod["metadata"]["name"]
+def _explain_waiting(code: str, nodes: str, pod: k8s.Pod, container: k8s.ContainerStatus) -> str:
+    kubectl = f"kubectl -n {pod.metadata.namespace}"
+    name = pod.metadata.name
     if code == "NoImage":
         remedy = (
             "Push it and set image.repository in the chart, "
             "with imagePullSecrets for a private registry"
         )
         return (
-            f"{nodes} cannot pull the image {container['image']}. "
+            f"{nodes} cannot pull the image {container.image}. "
             f"{remedy}. `{kubectl} describe pod {name}` shows the error"
         )
     if code == "CrashLoopBackOff":
-        logs = f"{kubectl} logs {name} -c {container['name']} --previous"
+        logs = f"{kubectl} logs {name} -c {container.name} --previous"
         hint = '"exec format error" means that the image was built for another processor'
         return f"it keeps crashing on {nodes}, and `{logs}` shows why. {hint}"
     return (
-        f"its container {container['name']} cannot start on {nodes}: "
-        f"{_waiting_state(container).get('message') or code}"
+        f"its container {container.name} cannot start on {nodes}: "
+        f"{container.state.waiting.message or code}"
     )

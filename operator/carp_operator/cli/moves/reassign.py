@@ -111,7 +111,7 @@ def _is_in_pools(service: Service, pools: Sequence[CarpPool]) -> bool:
 
 
 def _has_to_move(service: Service, pools: Sequence[CarpPool]) -> bool:
-    is_in_use = service.condition.get("reason") == ServiceReason.ADDRESS_IN_USE
+    is_in_use = service.condition.reason == ServiceReason.ADDRESS_IN_USE
     return bool(service.condition) and (is_in_use or not _is_in_pools(service, pools))
 
 
@@ -123,7 +123,7 @@ def _skip_message(service: Service) -> str | None:
     if service.condition and service.addresses:
         return None
     if service.condition:
-        reason = service.condition.get("message") or "it waits for one"
+        reason = service.condition.message or "it waits for one"
         return f"{service.key} has no address: {reason}"
     fallback = "a host name" if service.is_foreign else "no address"
     current = ", ".join(map(str, service.addresses)) or fallback
@@ -139,12 +139,12 @@ def _wait_for_result(session: Session, screen: Screen, before: Service, deadline
         after = deadline.ask(lambda: session.cluster.service(before))
         if after is None:
             return DONE  # The Service has been deleted.
-        reason = after.condition.get("reason")
+        reason = after.condition.reason
         if reason == ServiceReason.REASSIGN:
             continue
         is_unsolved = reason in _FAILURE_REASONS and after.addresses == before.addresses
         if is_unsolved or reason == ServiceReason.KEPT or (after.condition and not after.addresses):
-            screen.say(f"{before.key}: {after.condition['message']}")
+            screen.say(f"{before.key}: {after.condition.message}")
             return FAILED
         new = ", ".join(map(str, after.addresses)) or "no address"
         old = ", ".join(map(str, before.addresses))

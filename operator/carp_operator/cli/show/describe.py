@@ -6,6 +6,7 @@ This module reads the objects, and ``detail.py`` or ``pool.py`` lays them out.
 from dataclasses import replace
 
 import click
+from msgspec import structs
 
 from carp_common.runtime.output import write_document
 from carp_common.status.notes import rule_of
@@ -133,10 +134,15 @@ def _without_member_warnings(group: GroupSnapshot, snapshot: Snapshot) -> GroupS
     members = []
     for member in group.members:
         report = snapshot.report_of(member.node, group.name)
-        if member.ready and member.node in live and report and (report.warnings or report.unfenced):
+        if (
+            member.ready
+            and member.node in live
+            and report
+            and (report.warnings or report.fence.reason)
+        ):
             unlisted = (text for text, code in report.coded_warnings if not rule_of(code).is_listed)
             notes = filter(None, (describe_demotion(report), *unlisted))
-            members.append(replace(member, message="; ".join(notes)))
+            members.append(structs.replace(member, message="; ".join(notes)))
         else:
             members.append(member)
     return replace(group, members=tuple(members))

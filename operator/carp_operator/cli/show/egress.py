@@ -5,7 +5,7 @@ from itertools import product
 from typing import NamedTuple
 
 from carp_common.documents.egress import Block, Grant
-from carp_common.status.egress_report import EgressReport
+from carp_common.objects.detour_report import NO_DETOUR, EgressReport
 from carp_operator.api.service import Service
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 
@@ -33,7 +33,7 @@ def find_egress(snapshot: Snapshot, group: GroupSnapshot) -> Iterator[ServiceEgr
     for service in snapshot.services:
         if service.key in users and (condition := service.egress.condition):
             nodes = tuple(_nodes(snapshot, service))
-            yield ServiceEgress(service.key, condition["reason"], condition["message"], nodes)
+            yield ServiceEgress(service.key, condition.reason, condition.message, nodes)
 
 
 def _nodes(snapshot: Snapshot, service: Service) -> Iterator[NodeEgress]:
@@ -42,10 +42,10 @@ def _nodes(snapshot: Snapshot, service: Service) -> Iterator[NodeEgress]:
         node: ",".join(_merged(block for block in grant.blocks if block.node == node))
         for node in {block.node for block in grant.blocks}
     }
-    reports = {name: node.detour.egress for name, node in snapshot.carp_nodes.items()}
+    reports = {name: node.detour for name, node in snapshot.carp_nodes.items()}
     for node, address in product(sorted({*ports, *reports}), service.addresses):
         key = service.key, str(address)
-        report = reports.get(node, {}).get(key, EgressReport(*key))
+        report = reports.get(node, NO_DETOUR).egress_at(*key) or EgressReport(*key)
         if node in ports or report.reason:
             yield NodeEgress(node, ports.get(node, ""), report)
 

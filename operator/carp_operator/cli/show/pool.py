@@ -8,8 +8,6 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from carp_common.documents.json_types import Json
-from carp_operator.api.conditions import find_condition
-from carp_operator.api.group import read_preferred_nodes
 from carp_operator.api.node import Node
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType, Note, ServiceReason
@@ -51,7 +49,7 @@ class PoolDetail:
     @property
     def state(self) -> str:
         """The message of the condition Ready."""
-        return str(find_condition(self.pool.status, ConditionType.READY).get("message", "unknown"))
+        return self.pool.status.condition(ConditionType.READY).message or "unknown"
 
 
 def find_pool_detail(pool: CarpPool, snapshot: Snapshot, status: ClusterStatus) -> PoolDetail:
@@ -83,7 +81,7 @@ def find_pool_detail(pool: CarpPool, snapshot: Snapshot, status: ClusterStatus) 
 
 def render_pool(detail: PoolDetail) -> list[RenderableType]:
     """Return the summary, the findings and the Services."""
-    usage = detail.pool.usage
+    usage = detail.pool.status
     facts = [
         ("Pool", detail.pool.name),
         *(("Addresses", text) for text in detail.ranges),
@@ -94,7 +92,7 @@ def render_pool(detail: PoolDetail) -> list[RenderableType]:
         ),
         ("State", detail.state),
     ]
-    if preferred := read_preferred_nodes(detail.pool.group):
+    if preferred := detail.pool.preferred_nodes:
         facts.append(("Prefers", describe_preference(preferred)))
         if detail.nodes is not None:
             facts.append(("Matching", _describe_matches(detail.pool, detail.nodes)))
@@ -114,10 +112,10 @@ def render_pool(detail: PoolDetail) -> list[RenderableType]:
 
 def _describe_matches(pool: CarpPool, nodes: Mapping[str, Node]) -> str:
     """List the pool's nodes that each of its ``preferredNodes`` is the first to match."""
-    allowed = Selector.from_spec(pool.group.get("nodeSelector") or {})
+    allowed = Selector.from_spec(pool.group_spec.node_selector)
     remaining = {name for name, node in nodes.items() if allowed.matches(node.labels)}
     tiers = []
-    for selector in read_preferred_nodes(pool.group):
+    for selector in pool.preferred_nodes:
         tiers.append({name for name in remaining if selector.matches(nodes[name].labels)})
         remaining -= tiers[-1]
     if any(tiers):
@@ -133,7 +131,7 @@ def _messages(detail: PoolDetail) -> list[tuple[str, Finding]]:
     """
     own = (finding for subject, finding in detail.findings if subject == f"pool {detail.pool.name}")
     in_state = {finding.cause: finding.word for finding in own if finding.word != Note.NOT_SEEN}
-    usage = detail.pool.usage
+    usage = detail.pool.status
     # A full pool has no finding. Its state says that it is full, unless it has a fault.
     is_full = not in_state and usage.assigned >= usage.total > 0
     reasons = {ServiceReason.POOL_EXHAUSTED} if is_full else set(in_state.values())
@@ -156,10 +154,10 @@ def pool_document(detail: PoolDetail) -> Json:
         "name": detail.pool.name,
         "healthy": worst(findings) is Level.NOTE,
         "addresses": detail.ranges,
-        "total": detail.pool.usage.total,
-        "assigned": detail.pool.usage.assigned,
+        "total": detail.pool.status.total,
+        "assigned": detail.pool.status.assigned,
         "message": detail.state,
-        **preference_fields(read_preferred_nodes(detail.pool.group)),
+        **preference_fields(detail.pool.preferred_nodes),
         "services": [
             {"address": address, "name": service, "group": group.name if group else None}
             for address, service, group in detail.assigned

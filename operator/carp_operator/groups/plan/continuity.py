@@ -13,8 +13,8 @@ from enum import IntEnum
 from types import MappingProxyType
 
 from carp_common.documents.group_entry import GroupEntry
+from carp_common.objects.group import FALLBACK_TIER
 from carp_operator.api.group import CarpGroup
-from carp_operator.api.group_status import FALLBACK_TIER
 from carp_operator.api.node import Interface
 from carp_operator.api.reasons import Reason
 from carp_operator.groups.doubts import Effect, find_doubts, with_effect

@@ -12,12 +12,9 @@ from collections.abc import Container, Mapping
 from dataclasses import replace
 from types import MappingProxyType
 
-from carp_common.documents.group_entry import (
-    EntryAuthentication,
-    EntryHandover,
-    EntryPeers,
-    GroupEntry,
-)
+from carp_common.documents.group_entry import EntryAuthentication, EntryPeers, GroupEntry
+from carp_common.documents.schema import write
+from carp_common.objects.node import HandoverEntry
 from carp_operator.api.group import CarpGroup, HandoverRequest, format_time, read_addresses
 from carp_operator.api.names import (
     CORDON_DEMOTION,
@@ -272,9 +269,5 @@ def with_handover(entry: GroupEntry, request: HandoverRequest, to: str) -> Group
 
     The version is unchanged, because the configuration is the same.
     """
-    handover = EntryHandover(id=request.id, requestedAt=format_time(request.at))
-    if to:
-        handover["to"] = to
-    if request.force:
-        handover["force"] = True
-    return entry | {"handover": handover}
+    handover = HandoverEntry(request.id, to, request.force, requested_at=format_time(request.at))
+    return entry | {"handover": write(handover)}

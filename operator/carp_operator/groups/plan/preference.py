@@ -10,8 +10,8 @@ always, their election compares fitness and demotions before ranks.
 
 from collections.abc import Collection, Container, Mapping
 
+from carp_common.objects.group import FALLBACK_TIER
 from carp_operator.api.group import CarpGroup
-from carp_operator.api.group_status import FALLBACK_TIER
 from carp_operator.api.node import Node
 from carp_operator.groups.plan.ranks import RankBalancer
 

@@ -1,16 +1,24 @@
 """Computes the status of a CarpGroup from the reports of its nodes.
 
 The status says which node is master, which nodes could take over, and what is wrong. Its fields and
-their limits are in ``api/group_status.py``. ``member_status.py`` evaluates each member, and
+their limits are in ``carp_common.objects.group``. ``member_status.py`` evaluates each member, and
 ``group_conditions.py`` builds the conditions.
 """
 
 from collections.abc import Sequence
-from typing import Any
 
+from msgspec import structs
+
+from carp_common.objects.group import (
+    MAX_LISTED_MEMBERS,
+    NO_SPREAD,
+    SUMMARY_BYTES,
+    GroupStatus,
+    Master,
+    Outage,
+    Summary,
+)
 from carp_operator.api.conditions import Condition, storable_text
-from carp_operator.api.group_status import GROUP_STATUS, MAX_LISTED_MEMBERS, SUMMARY_BYTES
-from carp_operator.api.outages import Outage
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.groups.plan.spec_warnings import has_unchecked_api_address
 from carp_operator.groups.status.conditions import (
@@ -29,7 +37,7 @@ from carp_operator.groups.status.successor import successor
 from carp_operator.groups.status.unserved import find_outages, unserved_condition
 
 
-def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) -> dict[str, Any]:
+def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) -> GroupStatus:
     """Return the complete status of a group.
 
     ``time`` is the current time in RFC 3339 format. ``outages`` lists the reasons why clients get
@@ -40,32 +48,7 @@ def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) 
     ready = [name for name in given.members if name not in given.unready]
     master = given.masters.node
     best = _successor(given, ready)
-    former_master = before.master.node if before.master else ""
-    has_new_master = bool(master) and master != former_master
-    status: dict[str, Any] = {
-        "observedGeneration": group.generation,
-        "transitions": before.transitions + has_new_master,
-        "memberCount": len(given.members),
-        "readyCount": len(ready),
-        "members": [member_status(given, name) for name in _listed_members(given, best)],
-        **_running_settings(given),
-    }
-    if master:
-        report = given.reports[master]
-        status["master"] = {"node": master, "since": report.since, "interface": report.interface}
-    if best:
-        status["successor"] = best
-    if group.spread and given.running:
-        status |= spread_status(
-            group, given.decision, _demotions_of_healthiest(given, ready), master, given.nodes
-        )
-    status["summary"] = {
-        "addresses": _summarize(status.get("addresses", list(map(str, group.addresses)))),
-        "members": f"{len(ready)}/{len(given.members)}",
-        "services": _summarize(group.services),
-    }
-    if not given.refusal and has_unchecked_api_address(group, given.api_addresses):
-        status["apiAddressUnchecked"] = True
+    has_new_master = bool(master) and master != before.master_node
     accepted = accepted_condition(given)
     programmed = programmed_condition(given)
     conditions = [
@@ -76,14 +59,42 @@ def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) 
         split_brain_condition(given),
     ]
     if outages:
-        status["unserved"] = [outage.entry() for outage in outages]
         conditions.append(unserved_condition(outages))
-    status["summary"]["message"] = storable_text(_most_urgent(conditions), SUMMARY_BYTES)
     rollout = rollout_condition(given, accepted, programmed)
-    merged = with_rollout_condition(
-        before.raw, conditions, rollout, generation=group.generation, time=time
+    running = given.running
+    addresses = tuple(running["addresses"]) if running else ()
+    report = given.reports[master] if master else None
+    spread = NO_SPREAD
+    if group.spread and running:
+        demotions = _demotions_of_healthiest(given, ready)
+        spread = spread_status(group, given.decision, demotions, master, given.nodes)
+    return GroupStatus(
+        observed_generation=group.generation,
+        # A group that does not run keeps its VHID, so that it gets the same one again.
+        vhid=running["vhid"] if running else before.vhid,
+        advertisement_interval=running.get("advertisementInterval", ""),
+        addresses=addresses,
+        master=Master(master, report.since, report.interface) if report else None,
+        successor=best,
+        transitions=before.transitions + has_new_master,
+        member_count=len(given.members),
+        ready_count=len(ready),
+        summary=Summary(
+            addresses=_summarize(addresses or list(map(str, group.addresses))),
+            members=f"{len(ready)}/{len(given.members)}",
+            services=_summarize(group.services),
+            message=storable_text(_most_urgent(conditions), SUMMARY_BYTES),
+        ),
+        members=tuple(member_status(given, name) for name in _listed_members(given, best)),
+        spread=spread,
+        api_address_unchecked=(
+            not given.refusal and has_unchecked_api_address(group, given.api_addresses)
+        ),
+        unserved=tuple(structs.replace(one, message=storable_text(one.message)) for one in outages),
+        conditions=with_rollout_condition(
+            before, conditions, rollout, generation=group.generation, time=time
+        ),
     )
-    return GROUP_STATUS.write(status) | {"conditions": merged}
 
 
 def _listed_members(given: StatusInput, best_backup: str) -> list[str]:
@@ -117,21 +128,6 @@ def _most_urgent(conditions: Sequence[Condition]) -> str:
     return ""
 
 
-def _running_settings(inputs: StatusInput) -> dict[str, Any]:
-    """Return the status fields that show the settings with which the group runs.
-
-    A group that does not run keeps its VHID in the status, so that it gets the same one again.
-    """
-    running = inputs.running
-    if not running:
-        vhid = inputs.group.status.vhid
-        return {} if vhid is None else {"vhid": vhid}
-    settings = {"vhid": running["vhid"], "addresses": list(running["addresses"])}
-    if "advertisementInterval" in running:
-        settings["advertisementInterval"] = running["advertisementInterval"]
-    return settings
-
-
 def _demotions_of_healthiest(inputs: StatusInput, ready: list[str]) -> dict[str, int]:
     """Return the demotion of each ready member that has the best fitness among the ready members.
 
@@ -140,7 +136,7 @@ def _demotions_of_healthiest(inputs: StatusInput, ready: list[str]) -> dict[str,
     reports = {name: inputs.reports[name] for name in ready}
     best_level = min((report.fitness.level for report in reports.values()), default=0)
     return {
-        name: report.demotion
+        name: report.demotion.total
         for name, report in reports.items()
         if report.fitness.level == best_level
     }
@@ -170,7 +166,7 @@ def _summarize(items: Sequence[str]) -> str:
 def _successor(inputs: StatusInput, ready: list[str]) -> str:
     """Return the ready backup that would take over, or "" if there is none."""
     backups = {
-        name: (inputs.reports[name].demotion, inputs.members[name].advskew)
+        name: (inputs.reports[name].demotion.total, inputs.members[name].advskew)
         for name in ready
         if name != inputs.masters.node
     }

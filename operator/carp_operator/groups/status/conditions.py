@@ -4,8 +4,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from carp_common.documents.group_entry import GroupEntry
-from carp_operator.api.conditions import Condition, find_condition, storable_text
-from carp_operator.api.outages import Outage
+from carp_common.objects.group import Outage
+from carp_operator.api.conditions import Condition, storable_text
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
 from carp_operator.groups.plan.spec_warnings import spec_warnings
@@ -159,7 +159,7 @@ def rollout_condition(
     if inputs.altered:
         return reconciling(programmed.reason, programmed.message)
     # This generation has run already, so a node that joins or fails later begins no new rollout.
-    if has_rolled_out(inputs.group.status.raw, inputs.group.generation):
+    if has_rolled_out(inputs.group.status, inputs.group.generation):
         return None
     entries = inputs.decision.entries
     outdated = _outdated_members(inputs)
@@ -415,7 +415,7 @@ def _forbidden_checks(inputs: StatusInput) -> Iterator[_Problem]:
     # problem. But it does not clear the problem either. Otherwise every change of the group, and
     # each step of a key rotation, would make the group look healthy for a moment.
     was_forbidden = (
-        find_condition(inputs.group.status.raw, ConditionType.DEGRADED).get("reason")
+        inputs.group.status.condition(ConditionType.DEGRADED).reason
         == Reason.HEALTH_CHECK_NOT_ALLOWED
     )
     conclusive = {

@@ -7,10 +7,11 @@ the same object again and creates no duplicate.
 import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any
 
-from carp_common.status.group_report import GroupReport
-from carp_operator.api.group import CarpGroup, MasterRecord
+from carp_common.objects import k8s
+from carp_common.objects.group import GroupStatus, Master
+from carp_common.objects.group_report import GroupReport
+from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import key_ring_name
 from carp_operator.api.reasons import ConditionType, EventReason, Reason
 from carp_operator.groups.status.member_status import WarningKey
@@ -84,20 +85,18 @@ class Event:
 
 
 def transition_events(
-    group: CarpGroup, now: Mapping[str, Any], reports: Mapping[str, GroupReport], outside: str = ""
+    group: CarpGroup, now: GroupStatus, reports: Mapping[str, GroupReport], outside: str = ""
 ) -> list[Event]:
     """Return Events for the differences between the group's stored status and the new one, ``now``.
 
     ``outside`` is the address of a master that is not a node of the cluster, if there is one.
     """
-    before = _conditions(group.status.raw)
-    after = _conditions(now)
     accepted = ConditionType.ACCEPTED
     split_brain = ConditionType.SPLIT_BRAIN
     events = [
         _master_event(group, now, reports, outside),
-        _accepted_event(group, before.get(accepted), after[accepted]),
-        _split_brain_event(group, before.get(split_brain), after[split_brain]),
+        _accepted_event(group, group.status.condition(accepted), now.condition(accepted)),
+        _split_brain_event(group, group.status.condition(split_brain), now.condition(split_brain)),
     ]
     return [event for event in events if event]
 
@@ -113,15 +112,15 @@ def warning_events(
     ]
 
 
-def spec_events(group: CarpGroup, now: Mapping[str, Any], warnings: Iterable[str]) -> list[Event]:
+def spec_events(group: CarpGroup, now: GroupStatus, warnings: Iterable[str]) -> list[Event]:
     """Return an Event for each of the ``warnings`` that the new status, ``now``, adds."""
-    before = _conditions(group.status.raw).get(ConditionType.ACCEPTED, {})
-    after = _conditions(now)[ConditionType.ACCEPTED]
+    before = group.status.condition(ConditionType.ACCEPTED)
+    after = now.condition(ConditionType.ACCEPTED)
     when = str(group.generation)
     return [
         _event(group, EventReason.SPEC_WARNING, "Accept", note, when=when, warning=True)
         for note in warnings
-        if note in after["message"] and note not in before.get("message", "")
+        if note in after.message and note not in before.message
     ]
 
 
@@ -165,19 +164,14 @@ def handover_events(
     ]
 
 
-def _conditions(status: Mapping[str, Any]) -> dict[str, Mapping[str, Any]]:
-    return {condition["type"]: condition for condition in status.get("conditions") or ()}
-
-
 def _master_event(
-    group: CarpGroup, status: Mapping[str, Any], reports: Mapping[str, GroupReport], external: str
+    group: CarpGroup, status: GroupStatus, reports: Mapping[str, GroupReport], external: str
 ) -> Event | None:
     """Return the Event for a change of the master, or None if there is nothing to report."""
     previous = group.status.master
-    master = status.get("master") or {}
-    node = master.get("node", "")
-    addresses = status["summary"]["addresses"]
-    if not node:
+    master = status.master
+    addresses = status.summary.addresses
+    if master is None:
         if previous is None:
             return None
         if not external:
@@ -185,6 +179,7 @@ def _master_event(
         note = f"{external}, a member outside the cluster, has {addresses}, after {previous.node}"
         reason = EventReason.MASTER_ELECTED
         return _event(group, reason, "Elect", note, node=previous.node, when=previous.since)
+    node = master.node
     if previous is not None and previous.node == node:
         return None
 
@@ -196,7 +191,7 @@ def _master_event(
         note += f", after {previous.node}"
     if cause := describe_cause(code):
         note += f": {cause}"
-    return _event(group, reason, "Elect", note, node=node, when=master.get("since", ""))
+    return _event(group, reason, "Elect", note, node=node, when=master.since)
 
 
 def describe_cause(code: str) -> str:
@@ -205,7 +200,7 @@ def describe_cause(code: str) -> str:
 
 
 def _master_lost_event(
-    group: CarpGroup, previous: MasterRecord, report: GroupReport | None
+    group: CarpGroup, previous: Master, report: GroupReport | None
 ) -> Event | None:
     """Return the Event for a group without a master. ``report`` is from the previous master."""
     # The addresses are parked: the kernel still serves them while the CARP daemon is replaced, so
@@ -226,36 +221,32 @@ def _master_lost_event(
     )
 
 
-def _accepted_event(
-    group: CarpGroup, before: Mapping[str, Any] | None, now: Mapping[str, Any]
-) -> Event | None:
+def _accepted_event(group: CarpGroup, before: k8s.Condition, now: k8s.Condition) -> Event | None:
     """Return the Event for a change of the Accepted condition. A valid new group gets none."""
-    if before and (before["status"], before["reason"]) == (now["status"], now["reason"]):
+    if before and (before.status, before.reason) == (now.status, now.reason):
         return None
     when = _transition_id(group, before)
-    if now["status"] == "False":
-        note = f"{now['reason']}: {now['message']}"
+    if now.status == "False":
+        note = f"{now.reason}: {now.message}"
         return _event(group, EventReason.NOT_ACCEPTED, "Accept", note, when=when, warning=True)
     if not before:
         return None
-    return _event(group, EventReason.ACCEPTED, "Accept", now["message"], when=when)
+    return _event(group, EventReason.ACCEPTED, "Accept", now.message, when=when)
 
 
-def _split_brain_event(
-    group: CarpGroup, before: Mapping[str, Any] | None, now: Mapping[str, Any]
-) -> Event | None:
-    was_split = before is not None and before["status"] == "True"
-    is_split = now["status"] == "True"
+def _split_brain_event(group: CarpGroup, before: k8s.Condition, now: k8s.Condition) -> Event | None:
+    was_split = before.status == "True"
+    is_split = now.status == "True"
     if was_split == is_split:
         return None
     reason = EventReason.SPLIT_BRAIN if is_split else EventReason.SPLIT_BRAIN_HEALED
     when = _transition_id(group, before)
-    return _event(group, reason, "Elect", now["message"], when=when, warning=is_split)
+    return _event(group, reason, "Elect", now.message, when=when, warning=is_split)
 
 
-def _transition_id(group: CarpGroup, before: Mapping[str, Any] | None) -> str:
+def _transition_id(group: CarpGroup, before: k8s.Condition) -> str:
     """Identify one change of a condition. The result stays the same if a write is retried."""
-    return f"{group.generation} {before['lastTransitionTime'] if before else ''}"
+    return f"{group.generation} {before.last_transition_time}"
 
 
 def _event(

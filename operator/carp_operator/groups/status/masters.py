@@ -24,9 +24,9 @@ appear at the same time, until a roll call settles the matter.
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from carp_common.status.group_report import GroupReport
-from carp_operator.api.conditions import find_condition
-from carp_operator.api.group import GroupStatus, parse_time
+from carp_common.objects.group import GroupStatus
+from carp_common.objects.group_report import GroupReport
+from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import ConditionType
 
@@ -101,13 +101,9 @@ class MasterStatus:
 
 def claims_from_status(status: GroupStatus) -> MasterClaims:
     """Recover what the previous operator knew about the masters from the group's status."""
-    masters = {
-        member["node"]
-        for member in status.raw.get("members") or ()
-        if member.get("state") == "Master"
-    }
+    masters = {member.node for member in status.members if member.state == "Master"}
     masters |= {status.master.node} if status.master else set()
-    split = find_condition(status.raw, ConditionType.SPLIT_BRAIN).get("status") == "True"
+    split = status.condition(ConditionType.SPLIT_BRAIN).status == "True"
     return MasterClaims(masters=tuple(masters), answered=frozenset(masters if split else ()))
 
 
@@ -159,7 +155,9 @@ def _expects_successor(reports: Mapping[str, GroupReport], nodes: Mapping[str, N
     live = [report for name, report in reports.items() if _is_ready(name, nodes)]
     if any(report.parked for report in live):
         return False
-    return any(report.state in ("Backup", "Handover") and not report.excluded for report in live)
+    return any(
+        report.state in ("Backup", "Handover") and not report.demotion.excluded for report in live
+    )
 
 
 def _decide_by_roll_call(
@@ -317,9 +315,9 @@ def _is_ready(name: str, nodes: Mapping[str, Node]) -> bool:
 def _advert_sources(reports: Mapping[str, GroupReport], nodes: Mapping[str, Node]) -> set[str]:
     """Return the addresses from which live members receive the adverts of a master."""
     return {
-        report.master_source.partition("%")[0]
+        report.master.source.partition("%")[0]
         for name, report in reports.items()
-        if _is_ready(name, nodes) and report.master_source and not report.master_is_local
+        if _is_ready(name, nodes) and report.master.source and not report.master.local
     }
 
 

@@ -6,7 +6,7 @@ One message can cover several members that report the same problem.
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from carp_common.status.group_report import GroupReport
+from carp_common.objects.group_report import GroupReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from carp_operator.api.reasons import Reason
@@ -100,9 +100,9 @@ def describe_failure(check: str, error: str, entry: Mapping[str, Any]) -> str:
 
 def describe_demotion(report: GroupReport) -> str:
     """Return by how much a member is demoted, and why. The result is empty if it is not."""
-    if not report.demotion:
+    if not report.demotion.total:
         return ""
-    return f"demoted by {report.demotion} ({describe_demotions(report.demoted_by)})"
+    return f"demoted by {report.demotion.total} ({describe_demotions(report.demotion.names)})"
 
 
 def describe_demotions(names: Iterable[str]) -> str:

@@ -7,13 +7,12 @@ import functools
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv6Address
-from typing import Any
 
 from carp_common.documents.group_entry import GroupEntry
 from carp_common.documents.large_clusters import SMALL_CLUSTER_NODES
-from carp_common.status.group_report import GroupReport
+from carp_common.objects.group import MemberStatus
+from carp_common.objects.group_report import GroupReport
 from carp_operator.api.group import CarpGroup
-from carp_operator.api.group_status import REPORTED_FIELDS
 from carp_operator.api.names import ENDPOINT_CHECK
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import MemberReason, Reason
@@ -38,6 +37,7 @@ from carp_operator.groups.status.member_messages import (
 from carp_operator.groups.status.unserved import fitness_of
 from carp_operator.groups.stored import AlteredWrite
 from carp_operator.groups.world import Member, Refusal
+from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import Fence
 
 WarningKey = tuple[Reason, str, str]
@@ -127,12 +127,10 @@ class StatusInput:
         return len(self.members) > SMALL_CLUSTER_NODES
 
     @functools.cached_property
-    def stored_backups(self) -> dict[str, Mapping[str, Any]]:
+    def stored_backups(self) -> dict[str, MemberStatus]:
         """The ready backups in the stored status, by node."""
-        stored = self.group.status.raw.get("members") or ()
-        return {
-            one["node"]: one for one in stored if one.get("state") == "Backup" and one.get("ready")
-        }
+        stored = self.group.status.members
+        return {one.node: one for one in stored if one.state == "Backup" and one.ready}
 
     @property
     def running(self) -> GroupEntry:
@@ -140,43 +138,46 @@ class StatusInput:
         return next(iter(self.decision.entries.values()), GroupEntry())
 
 
-def member_status(inputs: StatusInput, name: str) -> dict[str, Any]:
-    """Return the values for one item of ``status.members``."""
+def member_status(inputs: StatusInput, name: str) -> MemberStatus:
+    """Return one item of ``status.members``."""
     member = inputs.members[name]
-    why_not_ready = inputs.unready.get(name)
-    status: dict[str, Any] = {
-        "node": name,
-        "state": "Unknown",
-        "ready": not why_not_ready,
-        "priority": member.priority,
-        "preference": member.tier,
-        "demotion": member.demotion,
-    }
-    if report := inputs.reports.get(name):
-        for field in REPORTED_FIELDS:
-            status[field] = getattr(report, field)
-        fitness = fitness_of(inputs.group, report)
-        status["fitness"] = fitness.name.capitalize() if fitness.level else None
-        if notes := _notes(inputs, report):
-            status["message"] = "; ".join(notes)
-        if inputs.is_large and report.state == "Backup" and name in inputs.stored_backups:
-            # A new sidecar reports its own start, but the member has been a backup since before.
-            status |= {key: inputs.stored_backups[name].get(key) for key in ("since", "reason")}
-    if why_not_ready:
+    report = inputs.reports.get(name)
+    if report is None:
+        report = GroupReport(inputs.group.name, state="Unknown")
+    state, since, reason = report.state, report.since, report.reason
+    message = "; ".join(_notes(inputs, report))
+    if inputs.is_large and state == "Backup" and (stored := inputs.stored_backups.get(name)):
+        # A new sidecar reports its own start, but the member has been a backup since before.
+        since, reason = stored.since, stored.reason
+    if name in inputs.unready:
         # This matters more to a user than anything that the member reports.
-        status["reason"], status["message"] = why_not_ready
+        reason, message = inputs.unready[name]
         if not inputs.is_alive(name):  # Its last report may still call it the master.
-            status |= {"state": "Unknown", "since": None}
-    return status
+            state, since = "Unknown", ""
+    fitness = fitness_of(inputs.group, report) if name in inputs.reports else Fitness.ABLE
+    return MemberStatus(
+        node=name,
+        state=state,
+        ready=name not in inputs.unready,
+        priority=member.priority,
+        preference=member.tier or 0,
+        fitness_name=fitness.name.capitalize() if fitness.level else "",
+        demotion=report.demotion.total if name in inputs.reports else member.demotion,
+        interface=report.interface,
+        interface_mac=report.interface_mac,
+        since=since,
+        reason=reason,
+        message=message,
+    )
 
 
 def _notes(inputs: StatusInput, report: GroupReport) -> list[str]:
     """Return the parts of a member's message: its demotion, a missing fence and its warnings."""
-    notes = [describe_demotion(report)] if report.demotion else []
-    if report.unfenced and inputs.group.config.fence is not Fence.LIFETIME:
+    notes = [describe_demotion(report)] if report.demotion.total else []
+    if report.fence.reason and inputs.group.config.fence is not Fence.LIFETIME:
         notes.append(
             "if it hangs as master, only the lifetime of its addresses silences it: "
-            f"{report.unfenced}"
+            f"{report.fence.reason}"
         )
     notes += report.warnings
     return notes
@@ -200,11 +201,12 @@ def _why_not_ready(inputs: StatusInput, name: str) -> tuple[str, str] | None:
         )
     if report.interface_state != "Up":
         where = f"interface {report.interface}" if report.interface else "the interface"
-        return f"Interface{report.interface_state}", f"{where} is {report.interface_state.lower()}"
-    if report.excluded:
+        state = report.interface_state or "Missing"
+        return f"Interface{state}", f"{where} is {state.lower()}"
+    if report.demotion.excluded:
         return (
             MemberReason.EXCLUDED.value,
-            f"out of the election ({describe_demotions(report.demoted_by)})",
+            f"out of the election ({describe_demotions(report.demotion.names)})",
         )
     if report.state not in _READY_STATES:
         return MemberReason.STARTING.value, "the sidecar has not joined the election yet"
@@ -227,8 +229,8 @@ def member_warnings(given: StatusInput) -> dict[WarningKey, str]:
 def _warnings_in(
     report: GroupReport, group: CarpGroup, entry: GroupEntry
 ) -> Iterator[MemberWarning]:
-    if report.conflicting_mac:
-        yield MemberWarning(Reason.ADDRESS_TAKEN, report.conflicting_mac)
+    if report.address_conflict.mac:
+        yield MemberWarning(Reason.ADDRESS_TAKEN, report.address_conflict.mac)
     for address, mac in report.unclaimed.items():
         if mac:
             yield MemberWarning(Reason.ADDRESS_TAKEN, mac, address)

@@ -6,8 +6,8 @@
 from collections.abc import Container, Iterator
 from typing import NamedTuple
 
-from carp_common.status.detour_report import DetourReport
-from carp_common.status.group_report import ClientListState, GroupReport
+from carp_common.objects.detour_report import DetourReport
+from carp_common.objects.group_report import ClientListState, GroupReport
 from carp_common.status.notes import rule_of
 from carp_operator.api.node import CarpNode
 from carp_operator.api.reasons import Note
@@ -49,7 +49,7 @@ def warnings_with_origins(
     """Yield each warning of ``warnings_of`` together with what the node has reported."""
     # Logged warnings come first, because a full conntrack table or a lack of processor time causes
     # many of the others.
-    for logged in node.logged_warnings:
+    for logged in node.status.logged_warnings:
         if logged.lasting:
             # Clients may already fail in two cases. The agent's lasting warnings concern the path
             # of their packets through the node. And if the sidecar gets too little processor time,
@@ -59,22 +59,22 @@ def warnings_with_origins(
             warning = NodeWarning(Note.WARNING, logged.message, logged.group, is_urgent=is_urgent)
             yield warning, Origin()
     for report in node.groups.values():
-        if report.warnings or report.unfenced or report.client_list_reason:
+        if report.warnings or report.fence.reason or report.client_list.reason:
             yield from _member_warnings(report)
     yield from ((one, Origin()) for one in _detour_warnings(node.detour, ready_nodes))
 
 
 def _member_warnings(report: GroupReport) -> Iterator[tuple[NodeWarning, Origin]]:
-    if report.client_list == ClientListState.FAILING:
-        message = f"waiting clients could hang after a failover: {report.client_list_reason}"
-        origin = Origin(report.client_list_reason)
+    if report.client_list.state == ClientListState.FAILING:
+        message = f"waiting clients could hang after a failover: {report.client_list.reason}"
+        origin = Origin(report.client_list.reason)
         yield NodeWarning(Note.CLIENTS_WOULD_HANG, message, report.name), origin
-    if report.unfenced and not report.is_unfenced_by_choice:
+    if report.fence.reason and not report.is_unfenced_by_choice:
         message = (
             "if it hangs as master, only the lifetime of its addresses silences it: "
-            f"{report.unfenced}"
+            f"{report.fence.reason}"
         )
-        yield NodeWarning(Note.WARNING, message, report.name), Origin(report.unfenced)
+        yield NodeWarning(Note.WARNING, message, report.name), Origin(report.fence.reason)
     for message, code in report.coded_warnings:
         if (rule := rule_of(code)).is_listed:
             yield NodeWarning(Note.WARNING, message, report.name, rule.is_risk), Origin(code=code)
@@ -92,7 +92,7 @@ def _detour_warnings(detour: DetourReport, ready_nodes: Container[str]) -> Itera
         yield NodeWarning(Note.RESETS_IN_HANDOVER, warning)
     # These hosts do not answer pings, but are not avoided. If Kubernetes says that one is ready, a
     # firewall probably drops the pings.
-    if unknown := sorted(host for host in detour.unknown if host in ready_nodes):
+    if unknown := sorted(host for host in detour.unknown_hosts if host in ready_nodes):
         others = f" and {len(unknown) - 1} more" if len(unknown) > 2 else ""
         hosts = unknown[0] + others if others else " and ".join(unknown)
         message = f"its pings to {hosts} get no answer; allow them between the nodes"

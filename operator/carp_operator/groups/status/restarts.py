@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from carp_common.status.group_report import GroupReport
+from carp_common.objects.group_report import GroupReport
 from carp_operator.api.node import CarpNode
 from carp_operator.groups.status.member_status import StatusInput
 from carp_protocol.reason import Reason
@@ -59,7 +59,8 @@ class Restarts:
         stopped = {
             name
             for name, last in self._running.items()
-            if name not in running or running[name].sidecar_started != last.sidecar_started
+            if name not in running
+            or running[name].status.sidecar.started != last.status.sidecar.started
         }
         # The absolute values keep a clock that is set back from prolonging the times.
         ended = [

@@ -6,10 +6,14 @@ condition ``Reconciling`` is true and fails if ``Stalled`` is true. We write bot
 ``Ready`` can stay true as long as the addresses work.
 """
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
-from carp_operator.api.conditions import Condition, find_condition, merge_conditions
+from msgspec import structs
+
+from carp_common.objects import k8s
+from carp_common.objects.group import GroupStatus
+from carp_common.objects.pool import PoolStatus
+from carp_operator.api.conditions import Condition, merge_conditions
 from carp_operator.api.reasons import ConditionType, PoolReason, Reason
 
 _ROLLOUT_CONDITIONS = (ConditionType.STALLED, ConditionType.RECONCILING)
@@ -25,36 +29,38 @@ def reconciling(reason: Reason | PoolReason, message: str) -> Condition:
     return Condition(ConditionType.RECONCILING, True, reason, message)
 
 
-def has_rolled_out(status: Mapping[str, Any], generation: int) -> bool:
+def has_rolled_out(status: GroupStatus | PoolStatus, generation: int) -> bool:
     """Return whether the status shows that this generation has already been rolled out.
 
     A node that joins later, or a Service that is added later, does not start a new rollout.
     """
-    return status.get("observedGeneration") == generation and not any(
-        find_condition(status, kind) for kind in _ROLLOUT_CONDITIONS
+    return status.observed_generation == generation and not any(
+        status.condition(kind) for kind in _ROLLOUT_CONDITIONS
     )
 
 
 def with_rollout_condition(
-    before: Mapping[str, Any],
+    before: k8s.Status,
     conditions: Sequence[Condition],
-    obstacle: Condition | None,
+    rollout: Condition | None,
     *,
     generation: int,
     time: str,
-) -> list[dict[str, Any]]:
+) -> tuple[k8s.Condition, ...]:
     """Return the conditions for the status that replaces ``before``.
 
-    ``obstacle`` is the Stalled or Reconciling condition, or None if this generation runs. While
+    ``rollout`` is the Stalled or Reconciling condition, or None if this generation runs. While
     such a condition exists, a true ``Ready`` condition keeps an older ``observedGeneration``, so
     that ``kubectl wait`` keeps waiting.
     """
-    previous = before.get("conditions") or ()
-    if obstacle is None:
-        return merge_conditions(previous, conditions, generation=generation, time=time)
-    merged = merge_conditions(previous, [*conditions, obstacle], generation=generation, time=time)
-    last_ready_generation = find_condition(before, ConditionType.READY).get("observedGeneration", 0)
-    for condition in merged:
-        if condition["type"] == ConditionType.READY and condition["status"] == "True":
-            condition["observedGeneration"] = max(0, min(last_ready_generation, generation - 1))
-    return merged
+    if rollout is None:
+        return merge_conditions(before, conditions, generation=generation, time=time)
+    merged = merge_conditions(before, [*conditions, rollout], generation=generation, time=time)
+    last_ready_generation = before.condition(ConditionType.READY).observed_generation or 0
+    ready_generation = max(0, min(last_ready_generation, generation - 1))
+    return tuple(
+        structs.replace(condition, observed_generation=ready_generation)
+        if condition.type == ConditionType.READY and condition.status == "True"
+        else condition
+        for condition in merged
+    )

@@ -8,14 +8,13 @@ Both the operator and ``kubectl carp`` use it.
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import Any
 
-from carp_common.status.detour_report import DetourReport, SpreadReport
+from carp_common.objects.detour_report import DetourReport, SpreadReport
+from carp_common.objects.group import GroupStatus
 from carp_operator.api.names import ENDPOINT_CHECK
 from carp_operator.api.node import CarpNode
 from carp_operator.api.reasons import SpreadReason
 from carp_operator.groups.doubts import doubt_about, unheard_members
-from carp_protocol.fitness import Fitness
 
 _REMEDIES: Mapping[str, str] = {
     SpreadReason.FILTERED: (
@@ -102,26 +101,19 @@ def as_optional(status: SpreadStatus) -> SpreadStatus:
     return replace(status, reason=SpreadReason.MASTER_SERVES)
 
 
-def spread_addresses(status: Mapping[str, Any]) -> list[str]:
-    """Return the addresses that the status of a group lists as spread, with either value."""
-    spread = status.get("spread") or {}
-    return [*(spread.get("addresses") or ()), *(spread.get("tcpAddresses") or ())]
-
-
 def evaluate_spread(
-    address: str, group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]
+    address: str, group: str, status: GroupStatus, carp_nodes: Mapping[str, CarpNode]
 ) -> SpreadStatus:
     """Evaluate one address of the group named ``group``, whose status is ``status``.
 
     Only the report of the current master is used, because a former master may have died and left a
     stale report.
     """
-    spread = status.get("spread") or {}
-    master = (status.get("master") or {}).get("node", "")
+    master = status.master_node
     if (
-        address not in spread_addresses(status)
+        address not in status.spread.all_addresses
         or master not in carp_nodes
-        or not status.get("readyCount")
+        or not status.ready_count
     ):
         return SpreadStatus(
             SpreadReason.PENDING,
@@ -135,20 +127,20 @@ def evaluate_spread(
             SpreadReason.DETOUR_OFF,
             f"the detour of the master is off: {detour.reason}" if detour.reason else _NO_DETOUR,
         )
-    report = detour.spread.get(address)
+    report = detour.spread_at(address)
     if problem := _detour_error(detour, report):
         return SpreadStatus(SpreadReason.DETOUR_PROBLEM, problem)
     # The operator lists the best ready members whose InternalIP is on the group's interface. It
     # lists none if the group sets ``spec.network``, or if the master's InternalIP is on another
     # interface. There are ready members, so only the network can be the cause.
-    if not spread.get("nodes"):
+    if not status.spread.nodes:
         return SpreadStatus(SpreadReason.OTHER_NETWORK, _NO_NETWORK)
     if report is None:
         return SpreadStatus(SpreadReason.PENDING, _NO_REPORT)
     # The master's report about a node takes precedence over what we infer from the status.
     shares = {share.node: share for share in _inferred_shares(group, status, carp_nodes)}
     shares |= {share.node: share for share in _reported_shares(report)}
-    master_serves_alone = not any(report.slots.values())
+    master_serves_alone = not report.serving
     # Every packet arrives at the master, which serves a client itself unless a slot assigns that
     # client to another node.
     if master_serves_alone:
@@ -162,43 +154,41 @@ def _detour_error(detour: DetourReport, report: SpreadReport | None) -> str:
     If the master serves alone while another part of its detour fails, that failure is the likely
     cause.
     """
-    if report and (report.problem or sum(map(bool, report.slots.values())) > 1):
+    if report and (report.problem or report.serving > 1):
         return report.problem
     return "; ".join(detour.problems)
 
 
 def _reported_shares(report: SpreadReport) -> Iterator[Share]:
     """Yield the share of each node that the master lists."""
-    total = sum(report.slots.values())
-    for node, slots in report.slots.items():
-        if slots:
-            yield Share(node, round(100 * slots / total, 1))
+    total = sum(node.slots for node in report.nodes)
+    for node in report.nodes:
+        if node.slots:
+            yield Share(node.name, round(100 * node.slots / total, 1))
         else:
-            reason = report.reasons[node]
             messages = {_NO_POD: _WITHOUT_POD, **_CAUSES, **_REMEDIES}
-            yield Share(node, 0.0, reason, messages.get(reason, ""))
+            yield Share(node.name, 0.0, node.reason, messages.get(node.reason, ""))
 
 
 def _inferred_shares(
-    group: str, status: Mapping[str, Any], carp_nodes: Mapping[str, CarpNode]
+    group: str, status: GroupStatus, carp_nodes: Mapping[str, CarpNode]
 ) -> Iterator[Share]:
     """Yield, for each member, the reason why it has no share if the master does not list it."""
-    members = status.get("members") or ()
-    ready = [member for member in members if member.get("ready")]
-    lowest_demotion = min((member.get("demotion", 0) for member in ready), default=0)
+    members = status.members
+    lowest_demotion = min((member.demotion for member in members if member.ready), default=0)
     for member in members:
-        node = member["node"]
-        if not member.get("ready"):
-            yield Share(node, 0.0, _NOT_READY, member.get("message", ""))
+        node = member.node
+        if not member.ready:
+            yield Share(node, 0.0, _NOT_READY, member.message)
         elif node in carp_nodes and _lacks_pod(carp_nodes[node], group):
             yield Share(node, 0.0, _NO_POD, _WITHOUT_POD)
-        elif node in status["spread"]["nodes"]:
+        elif node in status.spread.nodes:
             # The operator allows this node a share, so the master has yet to give it one.
             yield Share(node, 0.0, SpreadReason.PENDING.value, _CAUSES[SpreadReason.PENDING])
-        elif member.get("fitness"):
+        elif member.fitness_name:
             # The status has this field only for a member that is not fully healthy.
-            yield Share(node, 0.0, _DEMOTED, Fitness.named(member["fitness"]).describe("it"))
-        elif member.get("demotion", 0) > lowest_demotion:
+            yield Share(node, 0.0, _DEMOTED, member.fitness.describe("it"))
+        elif member.demotion > lowest_demotion:
             message = "it is cordoned, in maintenance or excluded from load balancers"
             yield Share(node, 0.0, _DEMOTED, message)
         else:
@@ -206,8 +196,8 @@ def _inferred_shares(
             reason = SpreadReason.OTHER_NETWORK
             yield Share(node, 0.0, reason.value, _REMEDIES[reason])
     # A status lists at most 64 members. In a large cluster, most of the others have no pod.
-    if len(members) < status.get("memberCount", 0):
-        for node in carp_nodes.keys() - {member["node"] for member in members}:
+    if len(members) < status.member_count:
+        for node in carp_nodes.keys() - {member.node for member in members}:
             if _lacks_pod(carp_nodes[node], group):
                 yield Share(node, 0.0, _NO_POD, _WITHOUT_POD)
 
@@ -231,7 +221,7 @@ def _summarize(shares: tuple[Share, ...], report: SpreadReport) -> SpreadStatus:
     ]
     serving = sum(share.percent > 0 for share in shares)
     # With the policy Cluster, the master reports the nodes that could serve but have no pod.
-    if serving > 1 or _NO_POD in report.reasons.values():
+    if serving > 1 or any(node.reason == _NO_POD for node in report.nodes):
         parts = [
             f"{serving} nodes serve the address" if serving > 1 else "1 node serves the address"
         ]

@@ -35,10 +35,10 @@ class SilentAgents:
     def update(self, carp_nodes: Mapping[str, CarpNode], now: float) -> frozenset[str]:
         """Recompute the set of silent agents, and return the nodes that entered or left it."""
         unconfirmed = (
-            (name, node.observed_generation)
+            (name, node.status.observed_generation)
             for name, node in carp_nodes.items()
-            if node.sidecar_running and not node.problems
-            if 0 < node.observed_generation < node.generation
+            if node.sidecar_running and not node.status.problems
+            if 0 < node.status.observed_generation < node.generation
         )
         self._unconfirmed = self._unconfirmed.next_round()
         before = self.nodes

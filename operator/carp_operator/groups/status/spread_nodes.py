@@ -5,8 +5,8 @@ nodes, because it knows where the Service's pods are.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Any
 
+from carp_common.objects.group import NO_SPREAD, GroupSpread
 from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.node import Interface, Node
 from carp_operator.groups.plan.decision import Decision
@@ -18,8 +18,8 @@ def spread_status(
     demotions: Mapping[str, int],
     master: str,
     nodes: Mapping[str, Node],
-) -> dict[str, Any]:
-    """Return ``{"spread": ...}`` for the group's status, or {} if it runs with no spread address.
+) -> GroupSpread:
+    """Return ``status.spread``, which is ``NO_SPREAD`` if the group runs with no spread address.
 
     ``demotions`` holds the demotion of each of the healthiest ready members. The nodes stay listed
     while there is no master, so that the next master can spread the address without the operator.
@@ -27,7 +27,7 @@ def spread_status(
     entry = next(iter(decision.entries.values()))
     addresses = group.spread.intersection(read_addresses(entry["addresses"]))
     if not addresses:
-        return {}
+        return NO_SPREAD
     versions = {address.version for address in addresses}
     reachable = {
         name
@@ -38,12 +38,11 @@ def spread_status(
         reachable = set()
     lowest = min(demotions.values(), default=0)
     chosen = [name for name in reachable if demotions.get(name) == lowest]
-    spread = {
-        "addresses": sorted(map(str, addresses - group.tcp_only)),
-        "tcp_addresses": sorted(map(str, addresses & group.tcp_only)),
-        "nodes": sorted(chosen),
-    }
-    return {"spread": spread}
+    return GroupSpread(
+        addresses=tuple(sorted(map(str, addresses - group.tcp_only))),
+        tcp_addresses=tuple(sorted(map(str, addresses & group.tcp_only))),
+        nodes=tuple(sorted(chosen)),
+    )
 
 
 def _has_internal_ips(interface: Interface | None, node: Node, versions: Iterable[int]) -> bool:

@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from http import HTTPStatus
 
 from carp_common.documents.group_entry import GroupEntry
-from carp_common.status.group_report import MAX_OUTAGES, GroupReport
+from carp_common.objects.group import Outage
+from carp_common.objects.group_report import MAX_OUTAGES, GroupReport
 from carp_operator.api.conditions import Condition
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
-from carp_operator.api.outages import Outage, read_outages
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.groups.status.member_messages import describe_failure
 from carp_protocol.election.timing import PARKED_S
@@ -58,7 +58,7 @@ class OutageDebouncer:
 
         An outage that is already in the status stays there, even if another operator wrote it.
         """
-        shown = {outage.service: outage for outage in read_outages(group.status.raw)}
+        shown = {outage.service: outage for outage in group.status.unserved}
         before = self._timers
         self._timers = {}
         lasting = []
@@ -113,11 +113,12 @@ def find_outages(
     if ready.status is False and ready.reason is not Reason.SEVERAL_MASTERS:
         # This outage is needed in two cases: to tell the group's Services, and to turn Ready false
         # when parked addresses have expired.
-        has_services = group.made and group.status.addresses
+        has_services = group.made and group.accepted_addresses
         if has_services or any(report.parked for report in reports.values()):
             outages.append(
                 Outage(
-                    Reason.NO_MASTER, f"{ready.message}; run `kubectl carp describe {group.name}`"
+                    reason=Reason.NO_MASTER,
+                    message=f"{ready.message}; run `kubectl carp describe {group.name}`",
                 )
             )
     elif master and not _serves(group, reports[master]):
@@ -150,26 +151,33 @@ def _master_outage(
     if report.fitness is Fitness.UNREACHABLE:
         cause = "; ".join(report.warnings) or report.fitness.describe(master)
         return Outage(
-            Reason.MASTER_CANNOT_SERVE, f"{effect}: {cause}; repair the network of that node"
+            reason=Reason.MASTER_CANNOT_SERVE,
+            message=f"{effect}: {cause}; repair the network of that node",
         )
     if report.forwarding_fault:
-        return Outage(Reason.MASTER_CANNOT_SERVE, f"{effect}: {report.forwarding_fault}")
+        return Outage(
+            reason=Reason.MASTER_CANNOT_SERVE, message=f"{effect}: {report.forwarding_fault}"
+        )
     if group.follows_pods and ENDPOINT_CHECK in report.failing_checks:
         # kube-proxy answers with 503 if the node has no ready pod.
-        if report.http_statuses.get(ENDPOINT_CHECK) == HTTPStatus.SERVICE_UNAVAILABLE:
+        http_statuses = {check.name: check.http_status for check in report.health_checks}
+        if http_statuses.get(ENDPOINT_CHECK) == HTTPStatus.SERVICE_UNAVAILABLE:
             return Outage(
-                Reason.NO_LOCAL_POD, _no_local_pod_message(group, master, reports, unready)
+                reason=Reason.NO_LOCAL_POD,
+                message=_no_local_pod_message(group, master, reports, unready),
             )
         cause = (
             "the Service proxy does not report whether it has a ready pod: "
             f"{report.failing_checks[ENDPOINT_CHECK]}"
         )
         remedy = "check that it runs there, and that its nodePortAddresses include the node"
-        return Outage(Reason.MASTER_CANNOT_SERVE, f"{effect}: {cause}; {remedy}")
+        return Outage(reason=Reason.MASTER_CANNOT_SERVE, message=f"{effect}: {cause}; {remedy}")
     if group.made and KUBE_PROXY_CHECK in report.failing_checks:
         answer = report.failing_checks[KUBE_PROXY_CHECK]
         cause = f"the Service proxy fails its health check: {answer}"
-        return Outage(Reason.MASTER_CANNOT_SERVE, f"{effect}: {cause}; {START_THE_PROXY}")
+        return Outage(
+            reason=Reason.MASTER_CANNOT_SERVE, message=f"{effect}: {cause}; {START_THE_PROXY}"
+        )
     failures = [
         f"health check {name} fails: {describe_failure(name, answer, entry)}"
         for name, answer in report.failing_checks.items()
@@ -177,7 +185,7 @@ def _master_outage(
     cause = "; ".join(failures) or "its health checks have not passed yet"
     pool = group.made.pool if group.made else ""
     remedy = wrong_check_remedy(group.name, pool, reports.values()) or REPAIR_THE_CHECKS
-    return Outage(Reason.MASTER_CANNOT_SERVE, f"{effect}: {cause}; {remedy}")
+    return Outage(reason=Reason.MASTER_CANNOT_SERVE, message=f"{effect}: {cause}; {remedy}")
 
 
 def wrong_check_remedy(group: str, pool: str, reports: Collection[GroupReport]) -> str:
@@ -235,7 +243,11 @@ def _no_ready_pod_outage(service: str) -> Outage:
         f"start one, or compare selector and ports in `kubectl -n {namespace} describe service "
         f"{name}` with its pods"
     )
-    return Outage(Reason.NO_READY_POD, f"Service {service} has no ready pod; {remedy}", service)
+    return Outage(
+        reason=Reason.NO_READY_POD,
+        message=f"Service {service} has no ready pod; {remedy}",
+        service=service,
+    )
 
 
 def unserved_condition(outages: Sequence[Outage]) -> Condition:

@@ -10,15 +10,17 @@ from unittest.mock import Mock
 
 import pytest
 
-from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks import forwarding_monitor, kube_proxy
 from carp_agent.node_checks.forwarding import Facts, GroupForwarding, Route, with_demotions
 from carp_agent.report.reporter import Reporter
 from carp_agent.view.backends import Backend, backends_of
-from carp_agent.view.services import network_problem_untrusted
+from carp_agent.view.services import network_problem
 from carp_common.documents.detour_view import Endpoint, Frontend, Rank
+from carp_common.documents.schema import read
+from carp_common.objects import k8s
 from carp_detour.kernel import proxy
 from carp_operator.api.names import CORDON_DEMOTION, MAINTENANCE_DEMOTION
+from lab.fakes.watched import watched_node
 
 VIP = "192.0.2.1"
 LOCAL, ON_B, ON_C = (Backend(bytes([10, 244, number, 5]), host) for number, host in enumerate("abc"))
@@ -134,7 +136,7 @@ def test_a_fault_of_all_nodes_demotes_the_master_last_and_leaves_it_first():
 def test_a_fault_outweighs_maintenance_and_keeps_the_order_of_standing_demotions():
     amounts = {"plain": 0, "cordon": CORDON_DEMOTION, "maintenance": MAINTENANCE_DEMOTION, "healthy": 0}
     groups = [{"name": name, "demotion": amount} for name, amount in amounts.items()]
-    node = with_demotions(CarpNode("a", "uid", 1, {"groups": groups}, {}), amounts.keys() - {"healthy"})
+    node = with_demotions(watched_node("a", "uid", 1, {"groups": groups}, {}), amounts.keys() - {"healthy"})
     plain, cordon, maintenance, healthy = (group["demotion"] for group in node.groups)
     assert 0 == healthy < MAINTENANCE_DEMOTION < plain < cordon < maintenance < 254
 
@@ -151,7 +153,7 @@ def test_a_fault_outweighs_maintenance_and_keeps_the_order_of_standing_demotions
 )
 def test_only_conditions_of_the_pod_network_count(kind, status, message, is_problem):
     node = {"status": {"conditions": [{"type": kind, "status": status, "message": message}]}}
-    assert bool(network_problem_untrusted(node)) == is_problem
+    assert bool(network_problem(read(k8s.Node, node))) == is_problem
 
 
 def test_the_backends_are_the_pods_that_kube_proxy_chooses():
@@ -165,7 +167,7 @@ def test_the_backends_are_the_pods_that_kube_proxy_chooses():
 def agent():
     """The parts of an agent whose predecessor has reported a fault. The group `own` serves no Service."""
     reporter = Reporter()
-    reporter.found(CarpNode("a", "uid", 1, {}, {"groups": [{"name": "lan-1", "forwardingFault": "earlier"}]}))
+    reporter.found(watched_node("a", "uid", 1, {}, {"groups": [{"name": "lan-1", "forwardingFault": "earlier"}]}))
     document = {
         "groups": [
             {"name": name, "addresses": [{"address": address}], "interface": "eth0", "state": "BACKUP"}

@@ -6,6 +6,7 @@ import pytest
 
 from carp_agent.node_checks import forwarding_monitor
 from carp_agent.node_checks.forwarding import GroupForwarding
+from carp_common.objects.detour_report import AvoidedHost, DetourReport
 
 
 @pytest.fixture
@@ -19,7 +20,9 @@ def node(monkeypatch):
     addresses = [{"address": "192.0.2.1"}, {"address": "192.0.2.2"}]
     made.group = {"name": "lan-1", "addresses": addresses, "interface": "eth0", "state": "MASTER"}
     made.reporter.document = {"groups": [{"addresses": []}, made.group]}
-    made.reporter.configure_mock(forwarding_faults={}, kube_proxy_port=7, detour={"avoidedHosts": [{"name": "b"}]})
+    made.reporter.configure_mock(
+        forwarding_faults={}, kube_proxy_port=7, detour=DetourReport(avoided_hosts=(AvoidedHost("b"),))
+    )
     made.monitor = forwarding_monitor.ForwardingMonitor("a", made.view, made.reporter, made.log, made.changed)
     return made
 

@@ -8,12 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks import kube_proxy, local_pods_monitor
 from carp_agent.node_checks.local_pods import pod_checks, with_changes
 from carp_agent.view.backends import Backend
 from carp_operator.controller.cache import Kind
 from lab.fakes.service_world import ServiceWorld
+from lab.fakes.watched import watched_node
 
 VIP = "10.77.0.200"
 LIVEZ = {"httpGet": {"host": "127.0.0.1", "port": 10256, "path": "/livez"}}
@@ -28,7 +28,7 @@ class Node:
         cluster.pool("lan", VIP)
         cluster.service("web", externalTrafficPolicy="Local", healthCheckNodePort=port)
         cluster.rest()
-        self.stored = CarpNode("a", "uid", 1, cluster.objects[Kind.CARP_NODE]["a"]["spec"], {})
+        self.stored = watched_node("a", "uid", 1, cluster.objects[Kind.CARP_NODE]["a"]["spec"], {})
         (self.check,) = self.stored.groups[0]["healthChecks"]
         self.check["httpGet"]["host"] = "10.77.0.1"
         self.port = port

@@ -12,6 +12,7 @@ from carp_common.documents.detour_view import (
     encode,
     packed,
 )
+from carp_common.documents.schema import write
 from carp_detour.avoid import proxy_pods
 from carp_detour.avoid.proxy_lag import ProxyLag
 from carp_detour.avoid.proxy_pods import ProxyReader
@@ -38,7 +39,7 @@ class Proxy(Node):
         self.part.update(view._replace(draining_sizes=draining_sizes), alive())
         self.run(seconds)
         self.part.renew()
-        return self.part.status().get("outdatedProxy", "")
+        return write(self.part.status()).get("outdatedProxy", "")
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ import pytest
 from carp_common.documents.departure import DEPARTURE_FILE, REMOVED, REPLACED
 from carp_common.documents.detour_view import Frontend, Host, Subnet, View, packed
 from carp_common.documents.egress import Block, Egress
+from carp_common.documents.schema import write
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
 from carp_detour.egress.part import EgressPart
@@ -70,7 +71,7 @@ class EgressNode(Node):
 
     @property
     def report(self):
-        return self.part.status()["egress"][0]
+        return write(self.part.status())["egress"][0]
 
     @property
     def translated(self):
@@ -114,13 +115,13 @@ def node(monkeypatch, tmp_path):
 
 
 def test_a_pod_is_translated_only_after_the_probes_have_returned_from_the_master(node):
-    assert node.part.status() == {}
+    assert write(node.part.status()) == {}
     node.show(WEB, seconds=0)
     assert (node.translated, node.report["reason"]) == (set(), "Pending")
     assert {next_hop for _, next_hop in node.packets} == {VIP}
     node.run(0.15)
     assert (node.translated, node.ranges) == ({POD}, {(2000, 2099)})
-    assert node.part.status() == {
+    assert write(node.part.status()) == {
         "egress": [
             {
                 "service": "default/web",
@@ -256,7 +257,7 @@ def test_a_backup_without_pods_passes_replies_and_reports_only_its_addresses(nod
         node.add_address(address)
     node.show(WEB._replace(pods=()), addresses=(VIP, "10.0.0.101"), inside=("10.244.0.0/16", "10.0.0.107"))
     assert set(node.table.sets["addresses"]) == {packed(VIP)}
-    assert node.part.status() == {"ownAddresses": [OWN, "10.0.0.107"]}
+    assert write(node.part.status()) == {"ownAddresses": [OWN, "10.0.0.107"]}
 
 
 def test_flows_that_began_with_the_address_of_the_node_start_again_if_the_rules_translate_them(node):
@@ -324,7 +325,7 @@ def test_the_end_of_egress_removes_the_rules_and_the_translated_connections(node
     if has_restarted:
         node.restart()
     node.show()
-    assert (node.table, node.connections, node.part.status()) == (None, [plain], {})
+    assert (node.table, node.connections, write(node.part.status())) == (None, [plain], {})
     node.lost = set(Answer)
     node.run(5)
     node.show(WEB, seconds=0)
@@ -391,11 +392,11 @@ def test_rules_that_the_kernel_refuses_are_reported_and_tried_again(node, missin
     node.netfilter.tables.clear()
     node.netfilter.refuses = lambda transaction: error if missing in transaction or b"egress" in transaction else None
     node.run(1)
-    (problem,) = node.part.status()["problems"]
+    (problem,) = write(node.part.status())["problems"]
     assert (node.report["reason"], option in problem, option in node.report["message"]) == ("Unsupported", True, True)
     node.netfilter.refuses = lambda _: None
     node.run(1.5)
-    assert (node.report["reason"], "problems" in node.part.status()) == ("Translated", False)
+    assert (node.report["reason"], "problems" in write(node.part.status())) == ("Translated", False)
 
 
 def test_a_node_with_cilium_gets_no_rules_but_still_reports_that_it_is_master(node):

@@ -3,6 +3,7 @@
 from ipaddress import ip_address
 
 from carp_common.documents.detour_view import SLOTS, Endpoint, Frontend, Host, Spread, View, packed
+from carp_common.documents.schema import write
 from carp_common.kernel import nft_encoding as nft
 from carp_detour.avoid.translation_rules import encode_key
 from carp_detour.forward.spreader import Spreader
@@ -46,7 +47,7 @@ class Master(Node):
 
     @property
     def report(self):
-        (report,) = self.part.status()["spread"]
+        (report,) = write(self.part.status())["spread"]
         return report
 
     @property

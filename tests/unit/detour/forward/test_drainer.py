@@ -6,6 +6,7 @@ import pytest
 
 from carp_common.documents.departure import DEPARTURE_FILE, REMOVED, REPLACED
 from carp_common.documents.detour_view import Endpoint, Frontend, Host, Spread, Subnet, View, packed
+from carp_common.documents.schema import write
 from carp_common.kernel import nft_encoding as nft
 from carp_detour.forward import ring_rules
 from carp_detour.forward.drainer import Drainer
@@ -73,7 +74,7 @@ def test_a_new_detour_listens_to_the_other_nodes_before_it_writes_its_ring(node)
     assert (node.part.rings, "received" in node.netfilter.table("older").chains) == ([], False)
     node.run(0.2)
     assert [(ring.services, uplink) for ring, uplink, _ in node.written] == [({packed(VIP)}, node.uplink)]
-    assert node.part.status() == {"olderConnections": 0, "hasAddresses": False, "neighbors": [PEER[0]], "problems": []}
+    assert write(node.part.status()) == {"olderConnections": 0, "hasAddresses": False, "neighbors": [PEER[0]]}
 
 
 def test_the_thread_sleeps_until_the_next_renewal_which_writes_nothing(node):
@@ -91,20 +92,20 @@ def test_the_hold_for_a_silent_node_is_renewed(node):
     node.show(snapshot=silent)
     node.renew()
     assert set(node.netfilter.table("older").sets["awaited"]) == {packed(VIP)}
-    assert ((b"carp-awt", 4) in node.renewals, node.part.status()["neighbors"]) == (True, [])
+    assert ((b"carp-awt", 4) in node.renewals, write(node.part.status())["neighbors"]) == (True, [])
 
 
 def test_a_node_claims_an_address_until_its_last_connection_has_ended(node):
     node.add_address(VIP)
     node.connect(CLIENT, (VIP, 80))
     node.show()
-    assert (node.claims(), node.part.status()["hasAddresses"]) == (claims([VIP], [VIP]), True)
+    assert (node.claims(), write(node.part.status())["hasAddresses"]) == (claims([VIP], [VIP]), True)
     node.remove_address(VIP)
     node.renew(4)
-    assert (node.claims(), node.part.status()["olderConnections"]) == (claims([VIP]), 1)
+    assert (node.claims(), write(node.part.status())["olderConnections"]) == (claims([VIP]), 1)
     node.connections.clear()
     node.renew(2)
-    assert (node.claims(), node.part.status()["olderConnections"]) == (Claims(), 0)
+    assert (node.claims(), write(node.part.status())["olderConnections"]) == (Claims(), 0)
 
 
 def test_a_new_master_writes_its_claim_before_it_counts(node, monkeypatch):
@@ -157,10 +158,10 @@ def test_the_warning_about_a_filtered_node_comes_and_goes_and_is_given_once_for_
     filtered = peer_claims(VIP, VIP6, reached=frozenset(), filtered=frozenset(PEER))
     node.show(DUAL_STACK, filtered)
     node.renew()
-    (warning,) = node.part.status()["handoverWarnings"]
-    assert ("connections of b are reset" in warning, node.part.status()["problems"]) == (True, [])
+    (warning,) = write(node.part.status())["handoverWarnings"]
+    assert ("connections of b are reset" in warning, node.part.status().problems) == (True, ())
     node.show(DUAL_STACK, peer_claims(VIP, VIP6))
-    assert "handoverWarnings" not in node.part.status()
+    assert "handoverWarnings" not in write(node.part.status())
 
 
 @pytest.mark.parametrize("missing, option", [([b"fib"], "FIB"), ([b"dup", b"TEE"], "DUP")])
@@ -168,7 +169,7 @@ def test_each_family_reports_the_option_that_the_kernel_lacks(node, missing, opt
     error = OSError(errno.ENOENT, "no")
     node.netfilter.refuses = lambda messages: error if any(name + b"\0" in messages for name in missing) else None
     node.show(DUAL_STACK)
-    status = node.part.status()
+    status = write(node.part.status())
     assert status["handoverWarnings"] == status["problems"]
     for version, problem in zip((4, 6), status["problems"], strict=True):
         assert (f"over IPv{version} " in problem, f"CONFIG_NFT_{option}_IPV{version}" in problem) == (True, True)
@@ -204,5 +205,5 @@ def test_a_kernel_without_conntrack_labels_gets_the_other_rules(node, monkeypatc
     monkeypatch.setattr(node.netfilter, "commit", refuse_labels)
     node.show(VIEW._replace(spread=(Spread((VIP,), ("a", "b")),)))
     node.renew(3)
-    assert node.part.status()["problems"] == []
+    assert node.part.status().problems == ()
     assert [bool(ring.spread) for ring, *_ in node.written] == [has_labels]

@@ -7,6 +7,7 @@ from ipaddress import ip_address
 import pytest
 
 from carp_common.documents.detour_view import Endpoint, Host, Rank, SkipReason, packed
+from carp_common.documents.schema import write
 from carp_common.kernel import conntrack
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
@@ -78,7 +79,7 @@ def test_clients_follow_a_node_to_its_new_address(master):
 def test_a_backup_has_the_rules_and_reports_as_soon_as_it_is_master(master):
     master.remove_address(VIP)
     master.show(frontend())
-    assert (set(master.owners(frontend())), master.part.status()) == (set("abc"), {})
+    assert (set(master.owners(frontend())), write(master.part.status())) == (set("abc"), {})
     master.add_address(VIP)
     master.part.renew()
     assert master.report["addresses"] == [VIP]
@@ -118,7 +119,7 @@ def test_udp_over_ipv4_stays_with_a_master_whose_pods_have_a_smaller_mtu(master,
     ]
     master.show(*frontends)
     assert [len(set(master.owners(one))) for one in frontends] == [3, 1, 3, 3]
-    notes = {report["addresses"][0]: report.get("note", "") for report in master.part.status()["spread"]}
+    notes = {report["addresses"][0]: report.get("note", "") for report in write(master.part.status())["spread"]}
     assert ["MTU" in notes[VIP], "affinity; the master" in notes[VIP], "MTU" in notes[VIP6]] == [
         True,
         has_affinity,
@@ -294,7 +295,7 @@ def test_a_kernel_without_dup_forwards_through_one_chain_for_each_node(master):
 def test_the_report_names_the_option_that_the_kernel_lacks_for_each_family(master, missing, option):
     master.netfilter.refuses = refuse(*missing)
     master.show(frontend(policy_local=True), frontend(address=VIP6, policy_local=True))
-    reports = master.part.status()["spread"]
+    reports = write(master.part.status())["spread"]
     assert sorted(address for report in reports for address in report["addresses"]) == [VIP, VIP6]
     for report in reports:
         family = "" if "HASH" in option else ip_address(report["addresses"][0]).version

@@ -4,6 +4,7 @@ import math
 
 import pytest
 
+from carp_common.documents.schema import write
 from carp_detour.liveness.report import HostReport
 from carp_detour.liveness.snapshot import HostState, HostStatus, Silence
 from unit.detour.liveness.fake_network import Network
@@ -187,12 +188,12 @@ def test_a_host_that_often_loses_pings_gets_more_time():
 
 def test_the_report_keeps_the_time_at_which_a_host_was_first_avoided():
     network, report = Network(), HostReport()
-    assert report.follow(network.hosts.snapshot, "early") == report.status() == {}
+    assert report.follow(network.hosts.snapshot, "early") == write(report.status()) == {}
     network.run(1, off="b")
     assert "b does not answer" in report.follow(network.hosts.snapshot, "first")["b"]
     network.run(11)
     assert "b is dead" in report.follow(network.hosts.snapshot, "later")["b"]
-    assert report.status() == {"avoidedHosts": [{"name": "b", "state": "Dead", "since": "first"}]}
+    assert write(report.status()) == {"avoidedHosts": [{"name": "b", "state": "Dead", "since": "first"}]}
     network.names = "cd"
     network.list()
     network.run(1)

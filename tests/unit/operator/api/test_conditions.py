@@ -2,6 +2,9 @@
 
 from typing import Any
 
+from carp_common.documents.json_types import Json
+from carp_common.documents.schema import read, write
+from carp_common.objects import k8s
 from carp_operator.api.conditions import Condition, merge_conditions, storable_text
 from carp_operator.api.reasons import ConditionType, Reason
 
@@ -23,8 +26,12 @@ def before(status: str = "True", time: str = EARLIER, **more: Any) -> dict[str, 
     } | more
 
 
+def merge(stored: list[Json], now: list[Condition], **more: Any) -> list[Json]:
+    return list(map(write, merge_conditions(read(k8s.Status, {"conditions": stored}), now, **more)))
+
+
 def test_a_new_condition_begins_now() -> None:
-    assert merge_conditions([], [ready(True)], generation=3, time=NOW) == [
+    assert merge([], [ready(True)], generation=3, time=NOW) == [
         {
             "type": "Ready",
             "status": "True",
@@ -37,7 +44,7 @@ def test_a_new_condition_begins_now() -> None:
 
 
 def test_the_time_stays_while_the_status_does_whatever_else_changes() -> None:
-    (merged,) = merge_conditions([before()], [ready(True)], generation=3, time=NOW)
+    (merged,) = merge([before()], [ready(True)], generation=3, time=NOW)
     assert (merged["lastTransitionTime"], merged["reason"], merged["observedGeneration"]) == (
         EARLIER,
         "MasterElected",
@@ -46,26 +53,26 @@ def test_the_time_stays_while_the_status_does_whatever_else_changes() -> None:
 
 
 def test_the_time_moves_with_the_status() -> None:
-    (merged,) = merge_conditions([before("False")], [ready(True)], generation=1, time=NOW)
+    (merged,) = merge([before("False")], [ready(True)], generation=1, time=NOW)
     assert merged["lastTransitionTime"] == NOW
 
 
 def test_conditions_are_compared_by_type_and_the_order_is_ours() -> None:
     other = Condition(ConditionType.ACCEPTED, True, Reason.ACCEPTED, "fine")
-    merged = merge_conditions([before(), before() | {"type": "Gone"}], [other, ready(True)], generation=1, time=NOW)
+    merged = merge([before(), before() | {"type": "Gone"}], [other, ready(True)], generation=1, time=NOW)
     assert [(one["type"], one["lastTransitionTime"]) for one in merged] == [("Accepted", NOW), ("Ready", EARLIER)]
 
 
 def test_a_condition_without_a_time_gets_one() -> None:
-    (merged,) = merge_conditions([{"type": "Ready", "status": "True"}], [ready(True)], generation=1, time=NOW)
+    (merged,) = merge([{"type": "Ready", "status": "True"}], [ready(True)], generation=1, time=NOW)
     assert merged["lastTransitionTime"] == NOW
 
 
 def test_a_message_is_cut_where_the_schema_would_refuse_it() -> None:
-    (merged,) = merge_conditions([], [ready(True, message="x" * 2000)], generation=1, time=NOW)
+    (merged,) = merge([], [ready(True, message="x" * 2000)], generation=1, time=NOW)
     assert len(merged["message"]) == 1024
     assert merged["message"].endswith("xxx...")
-    (whole,) = merge_conditions([], [ready(True, message="x" * 1024)], generation=1, time=NOW)
+    (whole,) = merge([], [ready(True, message="x" * 1024)], generation=1, time=NOW)
     assert whole["message"] == "x" * 1024
 
 

@@ -8,16 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from carp_common.objects import k8s
+from carp_common.objects.group import GroupStatus, Master
 from carp_operator.api.errors import BadObject
-from carp_operator.api.group import (
-    CarpGroup,
-    GroupStatus,
-    HandoverRequest,
-    MasterRecord,
-    format_time,
-    parse_time,
-    read_group,
-)
+from carp_operator.api.group import CarpGroup, HandoverRequest, format_time, parse_time, read_group
 from carp_operator.api.selector import Selector
 from carp_protocol.settings.config import (
     Detection,
@@ -82,7 +76,7 @@ def test_every_field_is_read() -> None:
         None,
         0.2,
     )
-    assert found.node_selector == Selector.from_spec({"matchLabels": {"zone": "a"}})
+    assert found.node_selector == Selector.from_spec(k8s.LabelSelector({"zone": "a"}))
     assert found.priorities == {"a": 255, "b": 0}
     assert found.config.preemption == Preemption(enabled=True, delay_s=60.0)
     assert (found.mode, found.config.authentication.dialect, found.secret) == (Mode.COMPATIBLE, Dialect.OPENBSD, "mine")
@@ -95,8 +89,8 @@ def test_every_field_is_read() -> None:
     assert found.rotate_key == "now"
     assert found.handover == HandoverRequest(id=WHEN, to="b", at=1_795_608_000.0)
     assert found.status.vhid == 7
-    assert found.status.addresses == {"10.0.0.1", "2001:db8::1"}
-    assert (found.status.master, found.status.transitions) == (MasterRecord(node="a", since=WHEN), 3)
+    assert found.accepted_addresses == {"10.0.0.1", "2001:db8::1"}
+    assert (found.status.master, found.status.transitions) == (Master(node="a", since=WHEN), 3)
     assert group(interface={"pattern": "^en"}).interface_pattern == "^en"
 
 
@@ -170,7 +164,7 @@ def test_a_parse_error_names_the_group(spec: Any) -> None:
 
 
 def test_a_body_without_metadata_is_refused() -> None:
-    with pytest.raises(BadObject, match="CarpGroup without a name cannot be read: KeyError: 'name'"):
+    with pytest.raises(BadObject, match="CarpGroup without a name cannot be read: it has no name"):
         read_group({"spec": {"addresses": ["10.0.0.1"]}})
 
 

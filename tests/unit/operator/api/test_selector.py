@@ -4,6 +4,8 @@ from typing import Any
 
 import pytest
 
+from carp_common.documents.schema import read
+from carp_common.objects import k8s
 from carp_operator.api.errors import BadObject
 from carp_operator.api.selector import Selector
 
@@ -47,11 +49,13 @@ CASES = [
 
 @pytest.mark.parametrize("title, spec, selected", CASES, ids=[case[0] for case in CASES])
 def test_a_selector_matches_by_labels_and_expressions(title: str, spec: dict[str, Any], selected: bool) -> None:
-    assert Selector.from_spec(spec).matches(LABELS) is selected
+    assert Selector.from_spec(read(k8s.LabelSelector, spec)).matches(LABELS) is selected
 
 
 def test_an_operator_that_does_not_exist_is_refused_with_those_that_do() -> None:
     with pytest.raises(
         BadObject, match="a selector has the operator 'Gt'; the operators are In, NotIn, Exists, DoesNotExist"
     ):
-        Selector.from_spec({"matchExpressions": [{"key": "cores", "operator": "Gt", "values": ["4"]}]})
+        Selector.from_spec(
+            read(k8s.LabelSelector, {"matchExpressions": [{"key": "cores", "operator": "Gt", "values": ["4"]}]})
+        )

@@ -173,7 +173,7 @@ def test_an_unreadable_group_stays_in_the_cache(cache: Cache) -> None:
     assert told(cache, Kind.GROUP, changed) == Changes(groups={"web"})
     group = cache.world.groups["web"]
     assert "nonsense" in group.unreadable
-    assert (group.uid, group.status.vhid, group.status.addresses) == ("uid-web", 7, frozenset({"10.0.0.1"}))
+    assert (group.uid, group.status.vhid, group.accepted_addresses) == ("uid-web", 7, frozenset({"10.0.0.1"}))
 
 
 def test_a_carp_node_that_cannot_be_read_is_marked_until_it_can(cache: Cache, caplog: pytest.LogCaptureFixture) -> None:

@@ -10,8 +10,11 @@ from functools import partial
 from typing import cast
 
 import pytest
+from msgspec import structs
 
 from carp_common.documents.json_types import Json
+from carp_common.documents.schema import read
+from carp_common.objects.group import Outage
 from carp_operator.api.reasons import EventReason
 from carp_operator.api.refused_writes import WriteTarget
 from carp_operator.controller import reconciler as reconciler_module
@@ -331,7 +334,7 @@ async def test_a_full_carp_node_holds_up_only_its_new_groups(said):
     for _ in range(2):
         await reconciler._reconcile()
     assert names_in(api, "a") == {"web", "db"}
-    assert f"({said}); if the CarpNode is full" in str(cache.world.groups["mail"].status.raw)
+    assert f"({said}); if the CarpNode is full" in str(cache.world.groups["mail"].stored_status)
     assert b'carp_operator_refused_writes{kind="CarpNode"} 3.0' in Metrics().text(cache.world)
     cache.drop(Kind.GROUP, {"metadata": {"name": "db", "uid": "group-db"}})
     await reconciler._reconcile()
@@ -353,7 +356,7 @@ async def test_an_invalid_entry_is_left_out_and_its_group_shows_the_error():
     put_group(api, cache, "web", "10.77.0.101")
     await rounds(reconciler)
     assert names_in(api, "a") == {"web"}
-    assert said in str(cache.world.groups["db"].status.raw)
+    assert said in str(cache.world.groups["db"].stored_status)
 
 
 OURS = "/apis/kubecarp.io/v1alpha1"
@@ -391,8 +394,8 @@ async def rounds(reconciler, *, retry=False):
 def told(cache, reconciler):
     """The messages of the Service's condition, of the groups' conditions, and of the queued Events."""
     return {
-        "Service": cache.world.services["default/web"].condition.get("message", ""),
-        "group": str([group.status.raw for group in cache.world.groups.values()]),
+        "Service": cache.world.services["default/web"].condition.message,
+        "group": str([group.stored_status for group in cache.world.groups.values()]),
         "Event": str([event.note for event in reconciler._normal_events._queue]),
     }
 
@@ -519,19 +522,25 @@ async def test_refused_labels_count_only_while_the_option_is_on(enabled):
     assert not cache.world.refused
 
 
-async def test_a_service_whose_group_gets_no_key_is_told_the_reason(monkeypatch):
+def with_outage(cache, outage):
+    """Add an outage to the stored status of the only group, and return that group."""
+    (group,) = cache.world.groups.values()
+    status = structs.replace(group.status, unserved=(read(Outage, outage),))
+    cache.world.groups[group.name] = replace(group, status=status)
+    return cache.world.groups[group.name]
+
+
+async def test_a_service_whose_group_gets_no_key_is_told_the_reason():
     _, cache, _ = await service_with_refused("/api/v1/namespaces/kubecarp-system/secrets/kubecarp-key-lan-1")
     outage = {"reason": "NoMaster", "message": "no member has the addresses"}
-    (group,) = cache.world.groups.values()
-    monkeypatch.setitem(group.status.raw, "unserved", [outage])
+    group = with_outage(cache, outage)
     (write,) = plan_unserved(cache.world, (), dict.fromkeys(group.addresses, group), "2026-03-01T12:00:00Z")
-    assert "lan-1 has no master, because the API server refuses to write the key" in write.condition["message"]
+    assert "lan-1 has no master, because the API server refuses to write the key" in write.condition.message
 
 
-async def test_the_outage_of_a_group_is_written_to_its_service(monkeypatch):
+async def test_the_outage_of_a_group_is_written_to_its_service():
     api, cache, reconciler = await service_with_refused("/no/such/path")
-    (group,) = cache.world.groups.values()
-    monkeypatch.setitem(group.status.raw, "unserved", [{"reason": "NoMaster", "message": "why"}])
+    with_outage(cache, {"reason": "NoMaster", "message": "why"})
     cache.give_back(Changes(services=True))
     await reconciler._reconcile()
     conditions = api.written["/api/v1/namespaces/default/services/web/status"]["status"]["conditions"]

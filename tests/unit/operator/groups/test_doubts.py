@@ -5,6 +5,8 @@ from dataclasses import replace
 
 import pytest
 
+from carp_common.documents.schema import read
+from carp_common.objects.group import GroupStatus
 from carp_operator.api.group import format_time
 from carp_operator.api.node import read_carp_node
 from carp_operator.cli.health.evaluation import evaluate
@@ -118,7 +120,7 @@ def observe(sign):
         Effect.NO_NEW_GROUPS: "a" not in working_nodes(world),
         Effect.REPORT_IGNORED: member["state"] == "Unknown",
         Effect.MEMBER_NOT_READY: not member["ready"],
-        Effect.SERVICES_OUTDATED: doubt_about("a", unheard_members(status), carp_nodes),
+        Effect.SERVICES_OUTDATED: doubt_about("a", unheard_members(read(GroupStatus, status)), carp_nodes),
         Effect.FINDING: worst(findings) > Level.NOTE,
         Effect.NO_OTHER_FINDINGS: WARNING not in [one.sentence for one in findings],
     }

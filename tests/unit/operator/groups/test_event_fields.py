@@ -3,7 +3,10 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec import structs
 
+from carp_common.documents.schema import read
+from carp_common.objects.group import GroupStatus, Master
 from carp_operator.groups.status.avoided_hosts import Avoidance, avoidance_events
 from carp_operator.groups.status.events import (
     Event,
@@ -22,15 +25,12 @@ def status(master="a", accepted="True", split="False", message="now"):
         {"type": kind, "status": state, "reason": "Why", "message": message, "lastTransitionTime": message}
         for kind, state in (("Accepted", accepted), ("SplitBrain", split))
     ]
-    return {
-        "master": master and {"node": master, "since": "noon"},
-        "summary": {"addresses": "VIP"},
-        "conditions": conditions,
-    }
+    fields = {"summary": {"addresses": "VIP"}, "conditions": conditions}
+    return read(GroupStatus, fields | {"master": {"node": master, "since": "noon"} if master else None})
 
 
 def group(secret="", **fields):
-    stored = SimpleNamespace(raw=status(message="earlier", **fields), master=SimpleNamespace(node="a", since="dawn"))
+    stored = structs.replace(status(message="earlier", **fields), master=Master("a", "dawn"))
     return SimpleNamespace(
         name="web", uid="uid", generation=3, status=stored, secret=secret, handover=SimpleNamespace(id="7")
     )

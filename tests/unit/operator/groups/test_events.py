@@ -5,6 +5,8 @@ from typing import Any
 
 import pytest
 
+from carp_common.documents.schema import read
+from carp_common.objects.group import GroupStatus
 from carp_operator.api.reasons import EventReason
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.status.events import Event, transition_events
@@ -307,7 +309,9 @@ def test_every_way_to_become_master_has_a_message() -> None:
             {"type": kind, "status": "True", "reason": "x", "message": "x"} for kind in ("Accepted", "SplitBrain")
         ]
         before = group(status={"conditions": conditions, "master": {"node": "b"}})
-        (event,) = transition_events(before, status | {"conditions": conditions}, {"a": report(reason=why)})
+        (event,) = transition_events(
+            before, read(GroupStatus, status | {"conditions": conditions}), {"a": report(reason=why)}
+        )
         assert why not in event.note, "a reason code is not a message"
 
 
@@ -317,7 +321,9 @@ def test_an_unknown_reason_code_is_shown_as_it_is() -> None:
         for kind in ("Accepted", "SplitBrain")
     ]
     status = {"master": {"node": "a"}, "summary": {"addresses": "x"}, "conditions": conditions}
-    (event,) = transition_events(group(status={"conditions": conditions}), status, {"a": report(reason="coin-tossed")})
+    (event,) = transition_events(
+        group(status={"conditions": conditions}), read(GroupStatus, status), {"a": report(reason="coin-tossed")}
+    )
     assert event.note == "a has x: coin-tossed"
 
 

@@ -4,8 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from carp_operator.api.names import KUBE_PROXY_CHECK
 from carp_operator.api.node import read_carp_node
-from carp_operator.groups.status.unserved import KUBE_PROXY_CHECK, find_outages, unserved_condition
+from carp_operator.groups.status.unserved import find_outages, unserved_condition
 from unit.operator.fake_cluster import carp_node, report
 
 GROUP = SimpleNamespace(name="lan-1", follows_pods=True, made=SimpleNamespace(pool="lan"))

@@ -2,6 +2,8 @@
 
 import pytest
 
+from carp_common.documents.schema import read
+from carp_common.objects.group import GroupStatus
 from carp_operator.api.node import read_carp_node
 from carp_operator.groups.status.shares import Share, SpreadStatus, evaluate_spread
 from carp_protocol.fitness import Fitness
@@ -29,7 +31,9 @@ def spread(slots, *members, detour=(), note="", **fields):
         "readyCount": 1,
         "members": [{"ready": True} | member for member in ({"node": "a"}, *members)],
     }
-    return evaluate_spread(VIP, "lan-1", status | fields, {"a": read_carp_node(master), "idle": read_carp_node(idle)})
+    return evaluate_spread(
+        VIP, "lan-1", read(GroupStatus, status | fields), {"a": read_carp_node(master), "idle": read_carp_node(idle)}
+    )
 
 
 @pytest.mark.parametrize(
@@ -93,7 +97,11 @@ def test_one_node_is_enough_if_no_other_has_a_pod_but_not_if_others_have_faults(
         ),
         ({"detour": {"reason": "why"}}, "DetourOff", "the detour of the master is off: why"),
         ({"detour": {"problems": ["one", "two"]}}, "DetourProblem", "one; two"),
-        ({"detour": {"spread": []}}, "Pending", "waiting for the master to report the shares of the nodes"),
+        (
+            {"detour": {"active": True, "spread": []}},
+            "Pending",
+            "waiting for the master to report the shares of the nodes",
+        ),
     ],
 )
 def test_there_are_no_shares_without_a_working_master(fields, reason, message):

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from carp_common.documents.schema import salvage
+from carp_common.objects import k8s
 from carp_operator.api.group_schema import group_crd
 from carp_operator.api.node_schema import node_crd
 from carp_operator.api.reasons import EventReason
@@ -26,6 +28,14 @@ EVENT = Event(
     node="a",
     when="x",
 )
+
+
+def ring_in(body):
+    return read_ring(salvage(k8s.DataObject, body))
+
+
+def secret_in(body):
+    return read_secret(salvage(k8s.DataObject, body))
 
 
 def test_a_carp_node_belongs_to_its_node() -> None:
@@ -66,9 +76,9 @@ def test_a_key_ring_survives_writing_and_reading() -> None:
     assert body["metadata"]["ownerReferences"] == [
         {"apiVersion": "kubecarp.io/v1alpha1", "kind": "CarpGroup", "name": "web", "uid": "uid-web"}
     ]
-    assert read_ring(body) == ("web", RING)
+    assert ring_in(body) == ("web", RING)
     plain = replace(RING, rotated_for="")
-    assert read_ring(ring_body(group(), plain, "ns")) == ("web", plain)
+    assert ring_in(ring_body(group(), plain, "ns")) == ("web", plain)
 
 
 def test_keys_are_never_printed() -> None:
@@ -88,20 +98,20 @@ def test_keys_are_never_printed() -> None:
     ],
 )
 def test_a_foreign_secret_is_not_read_as_a_key_ring(change: dict[str, Any]) -> None:
-    assert read_ring(ring_body(group(), RING, "ns") | change) is None
+    assert ring_in(ring_body(group(), RING, "ns") | change) is None
 
 
 def test_the_readable_part_of_a_damaged_key_ring_is_kept() -> None:
     body = ring_body(group(), RING, "ns")
     del body["metadata"]["ownerReferences"]
     body["data"] = {"sign": "!", "key-1": base64.b64encode(b"1").decode()}
-    assert read_ring(body) == ("web", KeyRing(sign="", keys={"key-1": b"1"}, rotated_for="now", owner=""))
-    assert read_ring(body | {"data": None}) == ("web", KeyRing(sign="", keys={}, rotated_for="now", owner=""))
+    assert ring_in(body) == ("web", KeyRing(sign="", keys={"key-1": b"1"}, rotated_for="now", owner=""))
+    assert ring_in(body | {"data": None}) == ("web", KeyRing(sign="", keys={}, rotated_for="now", owner=""))
 
 
 def test_an_entry_of_a_secret_that_is_not_base64_is_left_out() -> None:
-    assert read_secret({"data": {"key": "c2VjcmV0", "bad": "?", "worse": 7, "worst": None}}) == {"key": b"secret"}
-    assert read_secret({}) == read_secret({"data": None}) == {}
+    assert secret_in({"data": {"key": "c2VjcmV0", "bad": "?", "worse": 7, "worst": None}}) == {"key": b"secret"}
+    assert secret_in({}) == secret_in({"data": None}) == {}
 
 
 def test_an_event_is_about_the_group_and_related_to_a_node() -> None:

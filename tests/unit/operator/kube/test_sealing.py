@@ -7,8 +7,8 @@ import pytest
 
 from carp_agent.apply.key_pair import open_untrusted
 from carp_common.documents.sealed_keys import sealing_context
+from carp_common.objects.node import NO_KEYS, SealedKeys
 from carp_operator.api.names import key_ring_name
-from carp_operator.api.node import NO_KEYS, SealedKeys
 from carp_operator.controller.cache import Kind
 from carp_operator.groups.plan.keys import NodeKeys
 from carp_operator.kube.sealing import seal

@@ -5,6 +5,8 @@ from ipaddress import ip_address
 
 import pytest
 
+from carp_common.objects import k8s
+from carp_operator.api.names import ASSIGNED_CONDITION
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.services.allocator import Basis
 from carp_operator.services.records import AddressRecord, AddressRecords
@@ -12,7 +14,7 @@ from carp_operator.services.requests import AddressProblem
 from unit.operator.services.allocators import ADDRESS, LONER, MAIL, NEXT, OF_A_NODE, WEB, allocator, pool
 
 SHOP = replace(WEB, name="shop")
-REASSIGNED = replace(WEB, condition={"reason": ServiceReason.REASSIGN})
+REASSIGNED = replace(WEB, condition=k8s.Condition(ASSIGNED_CONDITION, reason=ServiceReason.REASSIGN))
 
 FOR_MAIL = {"serviceSelector": {"matchLabels": {"app": "mail"}}}
 FOR_OTHER_TEAM = {"namespaceSelector": {"matchLabels": {"team": "other"}}}
