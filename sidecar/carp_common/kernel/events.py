@@ -6,6 +6,9 @@ few seconds if the kernel refuses the subscription. So a callback that handles N
 
 A large transaction of another program causes thousands of notifications. A callback should search
 the raw datagram for what concerns it, and decode only the few datagrams that match.
+
+Work that runs at an interval anyway needs no callback. It asks a ``ChangeFlag`` whether it can be
+left out this time.
 """
 
 import contextlib
@@ -14,6 +17,7 @@ import os
 import select
 import socket
 import threading
+import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
@@ -24,6 +28,8 @@ Callback = Callable[[bytes | None], None]
 _BUFFER_BYTES = 2 << 20
 _READ_BYTES = 1 << 16
 _RETRY_MS = 2000
+_RECHECK_S = 10.0
+_MAX_FLAG_READS = 64
 
 
 class Source(NamedTuple):
@@ -36,6 +42,55 @@ class Source(NamedTuple):
 
 
 NFTABLES = Source(protocol=12, groups=(7,))  # NETLINK_NETFILTER, NFNLGRP_NFTABLES
+NETWORK = Source(protocol=0, groups=(1, 5, 7, 8, 9, 11, 19, 24, 25, 32))  # NETLINK_ROUTE
+"""Links, addresses, routes, next hops, policy rules, and the sysctls forwarding and rp_filter."""
+
+
+class ChangeFlag:
+    """Tells periodic work whether the kernel has reported a change since its last run.
+
+    Only the existence of a notification matters, so the sockets have the smallest buffer, and
+    nothing wakes up for them. A storm of changes therefore costs no more than a single one.
+    """
+
+    def __init__(self, *sources: Source) -> None:
+        self._sockets: dict[Source, socket.socket | None] = dict.fromkeys(sources)
+        self._recheck_at = 0.0
+
+    def take(self) -> bool:
+        """Return whether to read the kernel's state now, and clear the flag.
+
+        That is also true at first, while a subscription is refused, and every ``_RECHECK_S``, for
+        the few settings that change without a notification and can wait that long.
+        """
+        now = time.monotonic()
+        is_set = now >= self._recheck_at
+        for source, sock in self._sockets.items():
+            if sock is None:
+                with contextlib.suppress(OSError):
+                    self._sockets[source] = _subscribe(source, buffer_bytes=1)
+            is_set |= sock is None or _discard_pending(sock)
+        if is_set:
+            self._recheck_at = now + _RECHECK_S
+        return is_set
+
+    def close(self) -> None:
+        """Close the sockets."""
+        for sock in filter(None, self._sockets.values()):
+            sock.close()
+        self._sockets = dict.fromkeys(self._sockets)
+
+
+def _discard_pending(sock: socket.socket) -> bool:
+    """Empty a socket, and return whether a notification has arrived or was lost."""
+    for count in range(_MAX_FLAG_READS):
+        try:
+            sock.recv(1)
+        except BlockingIOError:
+            return count > 0
+        except OSError:
+            continue
+    return True
 
 
 class KernelEvents:
@@ -89,10 +144,10 @@ class KernelEvents:
             callback(datagram)
 
 
-def _subscribe(source: Source) -> socket.socket:
+def _subscribe(source: Source, buffer_bytes: int = _BUFFER_BYTES) -> socket.socket:
     sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, source.protocol)
     try:
-        enlarge_buffers(sock, receive=_BUFFER_BYTES)
+        enlarge_buffers(sock, receive=buffer_bytes)
         source.prepare(sock)
         sock.bind((0, sum(1 << group - 1 for group in source.groups)))
     except OSError:
