@@ -18,6 +18,8 @@ from carp_detour.liveness.probes import NeighborProbes
 
 _LIST_S = 3.0
 """How often bystanders are noted in advance. The kernel forgets them when the carrier is lost."""
+_LIST_WITH_GATEWAY_S = 30.0
+"""The same if a gateway is among them, which is unlikely to leave."""
 _ASK_S = 0.3
 _CONTACT_S = 0.7
 """How long an answer counts. One probe may be lost."""
@@ -37,7 +39,8 @@ class Bystanders:
         self._probes = NeighborProbes()
         self._known: dict[str, int] = {}
         """The device of each bystander, by its address. The first ones are asked next."""
-        self._list_at = 0.0
+        self.list_at = 0.0
+        """When ``step`` has to run again while this node is not alone."""
         self._ask_at = 0.0
         self._contact_until = 0.0
         self._has_gateway = False
@@ -48,9 +51,9 @@ class Bystanders:
     def step(self, view: View, now: float, *, is_alone: bool) -> bool:
         """Probe if this node ``is_alone``, and return whether it has contact with the network."""
         self.has_asked = is_alone and now >= self._ask_at
-        if self.has_asked or now >= self._list_at:
-            self._list_at = now + _LIST_S
+        if self.has_asked or now >= self.list_at:
             self._list(view, keeps_old=is_alone)
+            self.list_at = now + (_LIST_WITH_GATEWAY_S if self._has_gateway else _LIST_S)
         if not is_alone:
             self._probes.close()
             self._alone_since = math.inf

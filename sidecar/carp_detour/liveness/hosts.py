@@ -116,6 +116,14 @@ class DueProbes(NamedTuple):
     """The addresses that get a neighbor probe."""
 
 
+class SteadyRound(NamedTuple):
+    """The pings that are needed while all hosts answer."""
+
+    addresses: list[str]
+    due_at: float
+    interval_s: float
+
+
 class _Outage:
     """The timers and ARP results of one outage, which begins when a host stops answering pings."""
 
@@ -285,6 +293,29 @@ class HostMonitor:
                 host.outage.old_pods = frozenset()
                 self._set_state(host, HostState.ALIVE)
         host.had_rules = has_rules
+
+    def steady_round(self) -> SteadyRound | None:
+        """Return the next round of pings if its usual replies would change nothing, or else None.
+
+        The caller may then repeat that round on its own, and calls ``resume`` afterwards.
+        """
+        is_steady = all(
+            host.state is HostState.ALIVE
+            and host.silence is Silence.NONE
+            and host.answered_at + self._interval_s > self._ping_at
+            for host in self._hosts.values()
+        )
+        return SteadyRound([*self._hosts], self._ping_at, self._interval_s) if is_steady else None
+
+    def resume(self, rounds: int, answered_at: float, next_ping_at: float) -> None:
+        """Continue after so many ``rounds`` in which every host has answered, last at that time."""
+        self._ping_at = next_ping_at
+        if not rounds:
+            return
+        self._stepped_at = answered_at
+        for host in self._hosts.values():
+            host.detector.skip_adverts(rounds)
+            self.receive_echo(host.address, answered_at, has_rules=host.had_rules)
 
     def asked_neighbor(self, address: str) -> None:
         """Record that a neighbor probe was sent. None can be sent without a route to the host."""

@@ -6,6 +6,10 @@ kube-proxy, and pings must not be delayed.
 
 ``HostMonitor`` decides which hosts are dead, and ``ProbeTracker`` decides to which hosts packets
 can be forwarded. Each of them requests probes of its own.
+
+In a healthy cluster, every round of pings gets the same bytes back. Evaluating them would cost more
+than sending the pings, because the processor's caches are cold after each sleep. So a *fast path*
+only compares the replies, and returns to the full evaluation as soon as one differs or is missing.
 """
 
 import math
@@ -14,7 +18,7 @@ from collections.abc import Callable
 
 from carp_common.documents.detour_view import View
 from carp_detour.liveness.bystanders import Bystanders
-from carp_detour.liveness.hosts import RESET_AFTER_S, DueProbes, HostMonitor
+from carp_detour.liveness.hosts import RESET_AFTER_S, DueProbes, HostMonitor, SteadyRound
 from carp_detour.liveness.probe_tracker import RING_PROBE, Probe, ProbeTracker
 from carp_detour.liveness.probes import NeighborProbes, Pings
 from carp_detour.liveness.snapshot import MAX_STRANDED_S, HostSnapshot, HostState, Silence
@@ -78,13 +82,45 @@ class HostProber:
             # A ping fetches the first result of a TCP probe, before the path probe can pass.
             self._pings.send(self._tcp_probes.step(tracker.answers, now))
             self._send(host_probes, tracker_probes)
-            expects_replies = host_probes.pings or tracker_probes or self._bystanders.has_asked
-            pause_s = _REPLY_WAIT_S if expects_replies else monitor.next_step - time.monotonic()
-            time.sleep(max(0.0, pause_s))
+            if host_probes.pings or tracker_probes or self._bystanders.has_asked:
+                time.sleep(_REPLY_WAIT_S)
+            elif current_view and tracker.is_steady and (steady := monitor.steady_round()):
+                self._repeat_while_unchanged(steady, current_view)
+            else:
+                time.sleep(max(0.0, monitor.next_step - time.monotonic()))
+
+    def _repeat_while_unchanged(self, steady: SteadyRound, view: View) -> None:
+        """Run the fast path, until a reply or the view changes or the bystanders are due."""
+        tracker = self._tracker
+        pings = [Probe(address, RING_PROBE) for address in steady.addresses]
+        ping_at = steady.due_at
+        answered_at = 0.0
+        rounds = 0
+        while True:
+            time.sleep(max(0.0, ping_at - time.monotonic()))
+            now = time.monotonic()
+            if (
+                self.view is not view
+                or now >= self._bystanders.list_at
+                or self._pings.has_replies()
+            ):
+                break
+            ping_at = now + steady.interval_s
+            probes = tracker.step(now)
+            self._pings.send(self._tcp_probes.step(tracker.answers, now))
+            if self.snapshot and tracker.answers is not self.snapshot.probes:
+                self._publish(self.snapshot._replace(probes=tracker.answers))
+            if not self._pings.repeat(pings + probes, _REPLY_WAIT_S):
+                break
+            tracker.receive_unchanged(probes)
+            answered_at = now + _REPLY_WAIT_S
+            rounds += 1
+        self._monitor.resume(rounds, answered_at, ping_at)
 
     def _apply_view(self, view: View, previous: View | None) -> None:
         if previous is None or view.hosts != previous.hosts:
             self._send_first_pings(view)
+        self._pings.forget_replies()
         self._monitor.follow(view, time.monotonic())
         self._tracker.follow(view)
         self._tcp_probes.follow(view)
@@ -103,6 +139,7 @@ class HostProber:
         if snapshot != self.snapshot:
             self.snapshot = snapshot
             self._on_change()
+            self._pings.forget_replies()  # The same reply may mean something else from now on.
             # The claims of a dead host are needed for as long as any address waits for it.
             gone = snapshot.hosts_where(lambda host: host.is_gone(self._longest_limit_s))
             rebooted = snapshot.hosts_where(lambda host: host.has_rebooted)
