@@ -28,6 +28,7 @@ class BackgroundJob:
     def __init__(self, name: str, job: Callable[[], None]) -> None:
         self._job = job
         self._error: Exception | None = None
+        self._is_running = False
         self._worker = Worker(name, self._step)
 
     def request(self) -> None:
@@ -39,17 +40,24 @@ class BackgroundJob:
         if error := self._error:
             raise error
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no run is in progress, and ``request`` has no error to raise."""
+        return not (self._is_running or self._error)
+
     def stop(self) -> None:
         """End the thread, after the current run."""
         self._worker.stop(_STOP_TIMEOUT_S)
 
     def _step(self) -> None:
+        self._is_running = True
         try:
             self._job()
         except Exception as error:  # noqa: BLE001 - ``request`` raises it
             self._error = error
         else:
             self._error = None
+        self._is_running = False
 
 
 class BackgroundParts:
@@ -72,6 +80,11 @@ class BackgroundParts:
     def renew(self) -> None:
         """Have the thread update each feature again, which renews the timeouts of its rules."""
         self._job.request()
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether each feature is idle, and its last update has succeeded."""
+        return self._job.is_idle and all(part.is_idle for part in self._parts)
 
     def status(self) -> DetourReport:
         """Return the fields that the features in this thread add to the detour's status."""

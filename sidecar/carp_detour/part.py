@@ -26,7 +26,15 @@ class Part(Protocol):
     def renew(self) -> None:
         """Restart the timeout (the lease) after which the kernel stops applying the rules.
 
-        This is called every ``RENEW_S`` once ``update`` has succeeded.
+        Once ``update`` has succeeded, this is called every ``RENEW_S``, unless the part
+        ``is_idle`` and the kernel has reported no change.
+        """
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether ``renew`` has nothing to do as long as nftables and the network stay as they are.
+
+        A part is not idle while it has a lease or a timer.
         """
 
     def status(self) -> DetourReport:

@@ -38,11 +38,16 @@ class ProxyWatch:
         self._absence.resume(time.monotonic())
         self._check_at = 0.0
 
+    @property
+    def is_due(self) -> bool:
+        """Whether ``refresh`` would look for the rules now."""
+        return bool(self.support.unsupported_reason) or time.monotonic() >= self._check_at
+
     def refresh(self, view: View) -> None:
         """Look for the rules if that is due. It can take long, and raises OSError."""
         before = self.support
         now = time.monotonic()
-        if not before.unsupported_reason and now < self._check_at:
+        if not self.is_due:
             return
         state = self._check(view)
         if state is None:

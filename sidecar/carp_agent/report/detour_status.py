@@ -4,7 +4,6 @@ The detour has no access to the API server, so the agent copies its status into 
 object.
 """
 
-import contextlib
 import json
 import socket
 import threading
@@ -24,8 +23,9 @@ from carp_common.status.codes import Code
 _STALE_AFTER_S = 15.0
 """After this time without a new status, we report that the detour does not run.
 
-The detour writes its status every second, unless it is waiting for the kernel.
+The detour touches its status file every second, unless it is waiting for the kernel.
 """
+_POLL_S = _STALE_AFTER_S / 10
 _NOT_RUNNING = DetourReport(
     active=False,
     reason="carp-detour hangs or does not run; look at the container detour of the node's pod",
@@ -46,7 +46,9 @@ class DetourStatus:
         self._ended = threading.Event()
         self._status = NO_DETOUR
         self._written_at = 0.0
-        self._read_at = time.monotonic()
+        self._parsed: tuple[bytes | None, bool] | None = None
+        """The content of the file and the result of ``_runs_cilium``, while the status has them."""
+        self._read_at = self._looked_at = time.monotonic()
         self.without_rules = frozenset[int]()
         """The address lengths of the families in which kube-proxy's rules are missing."""
 
@@ -56,7 +58,7 @@ class DetourStatus:
         A change counts at once, because the operator waits for this status before it sets the pods
         of a dead node to not ready. Clients behind an ingress controller get errors until then.
         """
-        for _ in changes(Path(self._path), _STALE_AFTER_S / 10):
+        for _ in changes(Path(self._path), _POLL_S):
             if self._ended.is_set():
                 return
             self.look(time.monotonic())
@@ -69,19 +71,34 @@ class DetourStatus:
         status = self._status
         if (written_at := files.written_at(self._path)) != self._written_at:
             self._written_at = written_at
-            # A malformed file is treated like a missing one.
-            with contextlib.suppress(*PARSE_ERRORS):
-                content = json.loads(files.read(self._path) or b"")
-                self.without_rules = frozenset(read(DetourFile, content).without_rules)
-                added = {"cluster_ips": self._cluster_ips, "cilium": _runs_cilium()}
-                status = within_limits(structs.replace(read(DetourReport, content), **added))
+            inputs = files.read(self._path), _runs_cilium()
+            if inputs == self._parsed:
+                # A touch causes no event, so it may be nearly as old as the last look.
+                self._read_at = max(self._looked_at, now - _POLL_S)
+            elif parsed := self._parse(*inputs):
+                status = parsed
+                self._parsed = inputs
                 self._read_at = now
+        self._looked_at = now
         if now - self._read_at > _STALE_AFTER_S:
             status = _NOT_RUNNING
+            self._parsed = None
             self.without_rules = frozenset()
         if status != self._status:
             self._status = status
             self._on_change(status)
+
+    def _parse(self, data: bytes | None, runs_cilium: bool) -> DetourReport | None:
+        """Return the status in a file. A malformed file is treated like a missing one."""
+        try:
+            content = json.loads(data or b"")
+            self.without_rules = frozenset(read(DetourFile, content).without_rules)
+            report = read(DetourReport, content)
+        except PARSE_ERRORS:
+            return None
+        return within_limits(
+            structs.replace(report, cluster_ips=self._cluster_ips, cilium=runs_cilium)
+        )
 
 
 def _runs_cilium() -> bool:

@@ -48,6 +48,11 @@ class ConnectionCleaner:
             self._delete(stale_flows(before.translated, view))
         self._cleaned = plan
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether the entries of the current plan have been deleted."""
+        return self._applied()[0] == self._cleaned
+
     def status(self) -> DetourReport:
         """Return nothing, because the translator reports the plan."""
         return NO_DETOUR

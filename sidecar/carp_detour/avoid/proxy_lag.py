@@ -60,6 +60,11 @@ class ProxyLag:
                 if now - self._sought_since.get(pod, now) >= _MAX_LAG_S
             )
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether kube-proxy has all pods."""
+        return not self._sought_since
+
     def status(self) -> DetourReport:
         """Name one pod that kube-proxy lacks."""
         if not self._overdue:

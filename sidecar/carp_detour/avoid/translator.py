@@ -78,6 +78,11 @@ class Translator:
         if self._cleans:
             self.cleaner.renew()
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no host is avoided."""
+        return not self._planner.is_avoiding and (not self._cleans or self.cleaner.is_idle)
+
     def status(self) -> DetourReport:
         """Return how many Services are translated, and which ones cannot be."""
         skipped = dict(self.plan.skipped).items()

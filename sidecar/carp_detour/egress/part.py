@@ -86,6 +86,11 @@ class EgressPart:
     def renew(self) -> None:
         """Do nothing. The egress thread renews the timeouts of its rules on its own timer."""
 
+    @property
+    def is_idle(self) -> bool:
+        """True, because ``renew`` does nothing."""
+        return True
+
     def status(self) -> DetourReport:
         """Return the egress fields of the detour's status.
 

@@ -65,6 +65,9 @@ class Drainer:
         self._warnings: list[str] = []
         self._warning_inputs: tuple[object, ...] = ()
         self._has_counted = False
+        self._changes = kernel.watch()
+        self._is_settled = False
+        """Whether the last run has left nothing to do but to renew the leases."""
         self._worker = Worker("drainer", self._step, self._write_final_rules)
 
     @property
@@ -84,6 +87,11 @@ class Drainer:
         """Wake the thread, which renews the rules."""
         self._worker.wake()
 
+    @property
+    def is_idle(self) -> bool:
+        """False, because the rings have leases. The thread has a fast path of its own."""
+        return False
+
     def status(self) -> DetourReport:
         """Return the status from the thread's last run."""
         return self._status
@@ -97,6 +105,7 @@ class Drainer:
         del view
         self._worker.stop()
         self._netfilter.close()
+        self._changes.close()
         # The thread may still be using the other connection.
         with contextlib.closing(self._kernel.connect()) as netfilter:
             tables = [KernelTable(netfilter, table) for table in ring_rules.TABLES.values()]
@@ -105,14 +114,27 @@ class Drainer:
                     table.remove()
 
     def _step(self) -> float | None:
+        view, snapshot = self._inputs
+        has_same_inputs = view is self._planned[0] and snapshot is self._planned[1]
         try:
-            self._status = self._reconcile(*self._inputs, time.monotonic())
+            if not self._changes.take() and has_same_inputs and self._is_settled:
+                for table in self._tables.values():
+                    table.renew(time.monotonic())
+                return None
+            was_listening = self._is_listening()
+            self._status = self._reconcile(view, snapshot, time.monotonic())
+            has_work = was_listening or self._status.problems or not self._counter.is_idle
         except Exception as error:  # noqa: BLE001
             # The status shows the error, and the next renewal tries again.
             problems = [f"open connections may break in a handover: {error}"]
             self._status = DetourReport(problems=tuple(problems), handover_warnings=tuple(problems))
-        is_listening = any(table.is_listening for table in self._tables.values())
+            has_work = True
+        is_listening = self._is_listening()
+        self._is_settled = not (has_work or is_listening)
         return _LISTEN_POLL_S if is_listening else None
+
+    def _is_listening(self) -> bool:
+        return any(table.is_listening for table in self._tables.values())
 
     def _watch_addresses(self) -> None:
         """Update the rules as soon as this node gains or loses an address.
@@ -285,17 +307,23 @@ class _RingTable:
         if now < self._begin_at:
             return
         self._write(ring, self._kernel.find_uplink(ring.own, addresses), claimed)
+        self.renew(now)
+
+    def renew(self, now: float) -> None:
+        """Restart the timeouts of the rules that ``reconcile`` has written."""
+        ring = self.ring
+        if ring is None:
+            return
+        length = self._address_length
+        ring_rules.LEASES[length].renew(self._netfilter, [length])
+        if ring.awaited or ring.stranded:
+            ring_rules.AWAITING[length].renew(self._netfilter, [length])
         if ring.neighbor and now >= self._test_firewall_at:
             self._test_firewall(ring, ring.neighbor, now)
 
     def _write(self, ring: Ring, uplink: Uplink, claimed: claims.Claims) -> None:
         desired = ring, uplink, claimed
         if self._table.has(desired):
-            ring_rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
-            if ring.awaited or ring.stranded:
-                ring_rules.AWAITING[self._address_length].renew(
-                    self._netfilter, [self._address_length]
-                )
             return
         if ring.spread and not self.features.has_labels():
             ring = ring._replace(spread=frozenset())  # Only reused ports need these rules.

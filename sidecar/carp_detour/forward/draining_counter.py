@@ -66,6 +66,11 @@ class DrainingCounter:
         """The addresses at which this node has open connections, or accepts new ones."""
         return self._leaving.union(self._served or (), self._draining.values())
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether ``refresh`` would do nothing with the same arguments."""
+        return not (self._draining or self._leaving or self._slots_until)
+
     def refresh(
         self, services: frozenset[bytes], local: Iterable[bytes], with_slots: set[bytes]
     ) -> None:

@@ -76,6 +76,11 @@ class OwnPodsFilter:
         self._once_found = frozenset[bytes]()
         """The pods that kube-proxy has had, until both it and the view have dropped them."""
 
+    @property
+    def knows_pods(self) -> bool:
+        """Whether a pod that was found in the rules of kube-proxy is still remembered."""
+        return bool(self._once_found)
+
     def select(
         self,
         frontends: Sequence[Frontend],

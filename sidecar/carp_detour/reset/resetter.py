@@ -107,6 +107,13 @@ class Resetter:
         self._rounds = [(at, connections) for at, connections in self._rounds if at > now]
         return due
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no client is to be reset or woken."""
+        return not (self._translator.plan.reset or self._rounds or self._problems) and all(
+            table.is_idle for table in self._tables.values()
+        )
+
     def status(self) -> DetourReport:
         """Return the errors of the last update."""
         return DetourReport(problems=tuple(self._problems))
@@ -134,6 +141,11 @@ class _ResetTable:
         """The connections that have not been reset yet, by their key in the table's sets."""
         self._retry_at = 0.0
         self._retry_s = _FIRST_RETRY_S
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether the table resets no connections."""
+        return not (self._dead or self._to_reset)
 
     def reconcile(self, watched: frozenset[bytes], dead: frozenset[Target]) -> None:
         """Track the clients of the addresses ``watched``, and reset those of ``dead`` targets."""

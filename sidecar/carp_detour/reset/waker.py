@@ -17,6 +17,7 @@ from carp_common.documents.detour_view import View, packed
 from carp_common.objects.detour_report import DetourReport
 from carp_common.runtime.control_connection import Connection
 from carp_detour.forward.drainer import Drainer
+from carp_detour.forward.ring import Ring
 from carp_detour.kernel.access import LINUX, Kernel
 from carp_detour.liveness.snapshot import HostSnapshot
 from carp_detour.reset import tickles
@@ -43,6 +44,7 @@ class Waker:
         self._control_socket = control_socket
         self._planner = WakePlanner(reset_after_s)
         self._inputs = View(""), HostSnapshot()
+        self._rings: list[Ring] = []
         self._problem = ""
         self._report_until = 0.0
         self._worker = Worker("waker", self._step)
@@ -55,6 +57,11 @@ class Waker:
     def renew(self) -> None:
         """Let the thread look at the ring again."""
         self._worker.wake()
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no timer runs, and the thread has seen the current rings."""
+        return self._planner.is_idle and self._drainer.rings == self._rings
 
     def status(self) -> DetourReport:
         """Return the error of the last round."""
@@ -74,7 +81,7 @@ class Waker:
         return _STEP_S if self._planner.is_waiting else None
 
     def _wake_due(self, view: View, snapshot: HostSnapshot) -> None:
-        rings = self._drainer.rings
+        rings = self._rings = self._drainer.rings
         needs_addresses = self._planner.is_waiting or any(ring.lost for ring in rings)
         addresses = self._kernel.local_addresses() if needs_addresses else []
         held = frozenset(address for _, address in addresses)

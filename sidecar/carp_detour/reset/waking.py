@@ -49,6 +49,11 @@ class WakePlanner:
         """Whether a round is scheduled, so that ``step`` should be called often."""
         return bool(self._rounds)
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether the result of ``step`` does not depend on the time."""
+        return not (self._rounds or self._unreachable_since)
+
     def step(
         self,
         view: View,

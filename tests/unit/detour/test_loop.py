@@ -2,6 +2,7 @@
 
 import errno
 import json
+import os
 from types import SimpleNamespace
 
 import pytest
@@ -18,6 +19,7 @@ class Part:
 
     def __init__(self, failures=0):
         self.calls = []
+        self.is_idle = False
         self._failures = failures
 
     def update(self, view, snapshot):
@@ -35,6 +37,8 @@ class Part:
 @pytest.fixture(autouse=True)
 def node_with_kube_proxy(monkeypatch):
     monkeypatch.setattr(loop.ProxyWatch, "_check", lambda *_: ("", ()))
+    flag = SimpleNamespace(take=lambda: False, close=lambda: None)
+    monkeypatch.setattr(loop, "LINUX", SimpleNamespace(watch=lambda: flag))
     monkeypatch.setattr(loop, "own_subnets", lambda _: ())
     monkeypatch.setattr(loop, "HostProber", lambda *_: SimpleNamespace(snapshot=HostSnapshot(), problem=""))
 
@@ -65,3 +69,28 @@ def test_the_detour_outlasts_a_late_agent_but_not_a_dead_one(tmp_path, monkeypat
     assert status_after_a_renewal(detour, tmp_path)["active"]
     clock.monotonic = lambda: missed_writes * REWRITE_S
     assert status_after_a_renewal(detour, tmp_path)["active"] is is_active
+
+
+def test_an_idle_part_is_renewed_only_after_a_change_in_the_kernel(tmp_path):
+    (tmp_path / VIEW_FILE).write_bytes(encode(View("a")))
+    part = Part()
+    part.is_idle = True
+    detour = loop.DetourLoop(tmp_path, [part], Log("error"))
+    for _ in range(3):
+        status_after_a_renewal(detour, tmp_path)
+    assert part.calls == ["update"]
+    loop.LINUX.watch().take = lambda: True
+    status_after_a_renewal(detour, tmp_path)
+    assert part.calls == ["update", "renew"]
+
+
+def test_an_unchanged_status_gets_a_new_time_and_a_deleted_one_is_written_again(tmp_path):
+    detour = loop.DetourLoop(tmp_path, [], Log("error"))
+    status = status_after_a_renewal(detour, tmp_path)
+    path = tmp_path / STATUS_FILE
+    os.utime(path, (0, 0))
+    inode = path.stat().st_ino
+    status_after_a_renewal(detour, tmp_path)
+    assert (path.stat().st_ino, path.stat().st_mtime > 0) == (inode, True)
+    path.unlink()
+    assert status_after_a_renewal(detour, tmp_path) == status

@@ -22,6 +22,7 @@ from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, P
 from carp_detour.reset.resetter import Resetter
 from carp_detour.worker import Worker
 from lab.hosts.namespace import wait_until
+from unit.detour.fake_node import FakeChangeFlag
 
 VIP, OTHER = "10.0.0.100", "10.0.0.2"
 PODS = Endpoint(packed("10.1.0.1"), 80, "a"), Endpoint(packed("10.1.0.2"), 80, "b")
@@ -49,7 +50,9 @@ class Tables(Netfilter):
         self.uplink = Uplink()
 
     def kernel(self):
-        return Kernel(lambda: self, lambda: [(2, packed(VIP))], tuple, lambda *_: self.uplink, lambda _: False)
+        flag = FakeChangeFlag(lambda: (dict(self.handles), self.uplink))
+        addresses = [(2, packed(VIP))]
+        return Kernel(lambda: self, addresses.copy, tuple, lambda *_: self.uplink, lambda _: False, lambda: flag)
 
     def commit(self, messages):
         if self.error:
