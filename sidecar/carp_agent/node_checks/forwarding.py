@@ -87,6 +87,11 @@ class GroupForwarding:
         """The pairs of node and address length (4 or 16) whose pods have had a specific route."""
         self._network_was_ready = False
 
+    @property
+    def is_healthy(self) -> bool:
+        """Whether there is no fault, and none is being debounced."""
+        return not (self.fault or self._found.message)
+
     def update(
         self, pods: frozenset[Backend], facts: Facts, now: float, *, nic: str, is_master: bool
     ) -> None:

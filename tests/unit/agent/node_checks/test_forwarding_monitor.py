@@ -60,6 +60,25 @@ def test_an_error_of_the_kernel_ends_the_demotion_and_is_logged_once(node):
 
 def test_the_monitor_pauses_fifty_times_as_long_as_it_has_worked(node, monkeypatch):
     monkeypatch.setattr(forwarding_monitor, "time", Mock(monotonic=lambda: 0, thread_time=iter([1, 3, 3, 3]).__next__))
+    monkeypatch.setattr(forwarding_monitor, "ChangeFlag", lambda _: Mock(take=lambda: True))
     wait = node.monitor._ended.wait = Mock(side_effect=[False, False, True])
     node.monitor.run()
     assert (wait.mock_calls, node.update.call_count) == ([call(0.5), call(100), call(0.5)], 2)
+
+
+@pytest.mark.parametrize("change", ["nothing", "kernel", "pods", "state", "kube-proxy is down", "fault"])
+def test_a_healthy_node_is_evaluated_again_only_after_a_change(node, monkeypatch, change):
+    monkeypatch.setattr(forwarding_monitor, "ChangeFlag", lambda _: Mock(take=lambda: change == "kernel"))
+    monkeypatch.setattr(GroupForwarding, "is_healthy", change != "fault")
+    node.kube_proxy.is_down.return_value = change == "kube-proxy is down"
+
+    def wait(_seconds):
+        if change == "pods":
+            node.view.backends = {"192.0.2.1": {node.update.call_count}}
+        if change == "state":
+            node.reporter.document = {"groups": [node.group | {"state": str(node.update.call_count)}]}
+        return node.monitor._ended.wait.call_count > 3
+
+    node.monitor._ended.wait = Mock(side_effect=wait)
+    node.monitor.run()
+    assert node.update.call_count == (1 if change == "nothing" else 3)
