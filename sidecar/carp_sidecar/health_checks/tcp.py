@@ -5,6 +5,8 @@ socket, which costs half as much processor time as a stream of asyncio.
 """
 
 import asyncio
+import errno
+import os
 import socket
 import ssl
 from collections.abc import Callable, Sequence
@@ -55,11 +57,32 @@ async def _connect_to(address: str, port: int) -> socket.socket:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     connection = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
-        await asyncio.get_running_loop().sock_connect(connection, (address, port))
+        await _establish(connection, (address, port))
     except BaseException:
         connection.close()
         raise
     return connection
+
+
+async def _establish(connection: socket.socket, target: tuple[str, int]) -> None:
+    """Connect, without a round of the event loop if the server is on this host.
+
+    The kernel then finishes the handshake during the first call, and a second call reports that.
+    """
+    error = connection.connect_ex(target)
+    if error == errno.EINPROGRESS:
+        error = connection.connect_ex(target)
+    if error == errno.EALREADY:
+        loop = asyncio.get_running_loop()
+        is_writable = asyncio.Event()
+        loop.add_writer(connection, is_writable.set)
+        try:
+            await is_writable.wait()
+        finally:
+            loop.remove_writer(connection)
+        error = connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+    if error:
+        raise OSError(error, os.strerror(error))
 
 
 def _close_unused(attempt: asyncio.Task[socket.socket]) -> None:

@@ -154,7 +154,7 @@ class DecoyInterface:
         self._next_scan_at = 0.0
 
     def check_after(self, delay_s: float = 0.0) -> None:
-        """Reconcile the decoy after ``delay_s``, and once a second from then on."""
+        """Reconcile the decoy after ``delay_s``, and periodically from then on."""
         if self._next_check:
             self._next_check.cancel()
         self._next_check = self._loop.call_later(delay_s, self._check)
@@ -177,6 +177,8 @@ class DecoyInterface:
         links = self._netlink.snapshot
         self._scan_if_due(links)
         self._detect_calico(links)
+        if not self._store.state.calico and self._index is None:
+            self.check_after(_SCAN_S)  # There is nothing to do but to scan.
 
         # The decoy is a macvlan, so it needs a parent interface. No parent means that this host
         # should have no decoy.
@@ -217,9 +219,12 @@ class DecoyInterface:
         self._loop.run_in_executor(None, scan).add_done_callback(self._on_scanned)
 
     def _on_scanned(self, scan: asyncio.Future[_Scan]) -> None:
-        self._next_scan_at = self._loop.time() + _SCAN_S
+        self._next_scan_at = self._loop.time() + _SCAN_S - _CHECK_S
+        before = self._scan
         with contextlib.suppress(OSError, asyncio.CancelledError):  # The last scan stays valid.
             self._scan = scan.result()
+        if self._scan != before and self._next_check and not self._next_check.cancelled():
+            self.check_after()
 
     def _warn_without_ipv6(self) -> None:
         """Warn about the groups that are not safe without a decoy.

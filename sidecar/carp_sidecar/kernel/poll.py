@@ -15,6 +15,8 @@ class Poll:
     """Asks each question once, until ``clear``. A new object therefore gives current answers."""
 
     def __init__(self) -> None:
+        self.round = 0
+        """How often ``clear`` was called."""
         self._answers: dict[tuple[object, Hashable], object] = {}
 
     def read(self, function: Callable[[Any], _Result], argument: Hashable) -> _Result:
@@ -27,3 +29,4 @@ class Poll:
     def clear(self) -> None:
         """Forget all answers."""
         self._answers.clear()
+        self.round += 1

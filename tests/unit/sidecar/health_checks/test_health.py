@@ -63,6 +63,8 @@ async def server(
     try:
         yield listening.sockets[0].getsockname()[1]
     finally:
+        for _ in range(20):  # A check can be over before the server has had a turn to accept it.
+            await asyncio.sleep(0)
         listening.close()
         await listening.wait_closed()
 
@@ -325,18 +327,18 @@ async def test_a_name_without_a_working_address_fails_and_leaves_no_socket(monke
 
 
 async def test_a_connection_that_the_server_resets_at_once_has_opened(monkeypatch: pytest.MonkeyPatch) -> None:
-    connect = socket.socket.connect
+    connect = socket.socket.connect_ex
 
-    def connect_and_be_reset(client: socket.socket, address: tuple[str, int]) -> None:
-        """The server is quicker than the event loop, which sees the result of ``connect`` one iteration later."""
-        try:
-            connect(client, address)
-        finally:
-            select.select([listening], [], [], DEADLINE_S)
-            with listening.accept()[0] as connection:
-                reset_when_closed(connection)
+    def connect_and_be_reset(client: socket.socket, address: tuple[str, int]) -> int:
+        """The server is quicker than the check, which learns the result only from its second call."""
+        monkeypatch.undo()
+        error = connect(client, address)
+        select.select([listening], [], [], DEADLINE_S)
+        with listening.accept()[0] as connection:
+            reset_when_closed(connection)
+        return error
 
-    monkeypatch.setattr(socket.socket, "connect", connect_and_be_reset)
+    monkeypatch.setattr(socket.socket, "connect_ex", connect_and_be_reset)
     with socket.create_server(("127.0.0.1", 0)) as listening:
         listening.setblocking(False)
         assert await _attempt(check(TcpSocket(port=listening.getsockname()[1]))) == (True, "connected")
