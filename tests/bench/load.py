@@ -2,7 +2,7 @@
 
 hosts      an idle sidecar, by number of groups, interval and members (costs.md)
 pods       an idle pod in a real cluster, beside MetalLB (idle-pods.md)
-typical    all programs of three idle nodes with ten Services, beside MetalLB (typical-cluster.md)
+typical    all programs of three idle nodes with ten Services, beside the last release and MetalLB (typical-cluster.md)
 traffic    connections and requests, beside keepalived and a static address (data-path.md)
 idle       idle nodes and hosts, at the same time as the last release (side-by-side.json)
 deaths     the outage after a death, in the same way
@@ -194,8 +194,13 @@ def main() -> int:
     )
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument(
-        "--contenders", nargs="+", choices=idle_pods.CONTENDERS, default=idle_pods.CONTENDERS, help="for the part pods"
+        "--contenders",
+        nargs="+",
+        choices=idle_pods.CONTENDERS,
+        default=idle_pods.CONTENDERS,
+        help="for pods and typical",
     )
+    parser.add_argument("--rest", type=float, default=0.0, help="for the part typical: the seconds before a death")
     parser.add_argument("--quick", action="store_true", help="of hosts, only pairs at the default interval")
     parser.add_argument("--deaths", type=int, default=many_takeovers.DEATHS, help="for the part takeovers")
     parser.add_argument("--services", type=int, default=side_by_side.FULL_SERVICES, help="for the part full")
@@ -207,7 +212,7 @@ def main() -> int:
     if "pods" in asked.parts:
         idle_pods.run(asked.contenders)
     if "typical" in asked.parts:
-        typical_cluster.run()
+        typical_cluster.run(asked.contenders, asked.rest)
     beside_release = {
         "traffic": data_path.run,
         "idle": side_by_side.idle,
