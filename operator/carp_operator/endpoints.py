@@ -9,11 +9,9 @@ import asyncio
 import concurrent.futures
 import contextlib
 import logging
-import os
 import socket
 import threading
 from collections.abc import AsyncIterator, Callable
-from functools import partial
 
 from prometheus_client import CONTENT_TYPE_LATEST
 
@@ -24,7 +22,7 @@ from carp_protocol.settings.host_port import parse_host_port
 _LOOP_TIMEOUT_S = 10.0
 """How long a request waits for the event loop."""
 _STOP_S = 2.0
-"""How long the shutdown waits for each thread of the server."""
+"""How long the shutdown waits for the thread of the server."""
 
 _log = logging.getLogger(__name__)
 
@@ -33,13 +31,13 @@ _log = logging.getLogger(__name__)
 async def serve(
     address: str,
     metrics: Callable[[], bytes],
-    trouble: Callable[[], str],
-    problem: Callable[[], str],
+    liveness_error: Callable[[], str],
+    readiness_error: Callable[[], str],
 ) -> AsyncIterator[None]:
     """Serve the endpoints at ``address`` (HOST:PORT) while the block runs.
 
-    With an empty address, nothing is served. ``trouble`` returns why the process should be
-    restarted, and ``problem`` returns why it is not ready. Both return an empty string if all is
+    With an empty address, nothing is served. ``liveness_error`` returns why the process should be
+    restarted, and ``readiness_error`` why it is not ready. Both return an empty string if all is
     well.
     """
     if not address:
@@ -47,8 +45,8 @@ async def serve(
         return
     loop = asyncio.get_running_loop()
     handlers = {
-        "/healthz": lambda: _probe_response(trouble()),
-        "/readyz": lambda: _probe_response(problem()),
+        "/healthz": lambda: _probe_response(liveness_error()),
+        "/readyz": lambda: _probe_response(readiness_error()),
         "/metrics": lambda: HttpResponse(200, metrics(), CONTENT_TYPE_LATEST),
     }
 
@@ -57,51 +55,36 @@ async def serve(
             return HttpResponse(404, b"not found; this server has /metrics, /healthz and /readyz\n")
         return _run_in_loop(loop, handlers[path])
 
+    # The kubelet probes the pod's address like any other client. With a rate limit, other clients
+    # could make the probes fail and get the operator restarted.
+    server = WebServer(handle)
     try:
-        servers = await asyncio.to_thread(_listen, address, handle)
+        await asyncio.to_thread(_listen, server, address)
     except (OSError, ValueError) as error:
+        server.close()
         raise OperatorError(
             f"--metrics-address {address} cannot be used: "
             f"{error}; give HOST:PORT, or nothing for none"
         ) from error
-    stop = os.eventfd(0)
-    threads = [
-        threading.Thread(target=server.run, args=(stop,), name="endpoints", daemon=True)
-        for server in servers
-    ]
-    for thread in threads:
-        thread.start()
+    thread = threading.Thread(target=server.run, name="endpoints", daemon=True)
+    thread.start()
     try:
         yield
     finally:
-        os.eventfd_write(stop, 1)
-        for thread in threads:
-            await asyncio.to_thread(thread.join, _STOP_S)
-        os.close(stop)
+        server.stop()
+        await asyncio.to_thread(thread.join, _STOP_S)
 
 
-def _listen(address: str, handle: Callable[[str, str], HttpResponse]) -> list[WebServer]:
-    """Create one server for each IP address that the host name resolves to.
-
-    Raises OSError and ValueError.
-    """
+def _listen(server: WebServer, address: str) -> None:
+    """Listen on each IP address that the host name resolves to. Raises OSError and ValueError."""
     # A port without a host means all addresses.
     host, port = parse_host_port(address if ":" in address else f":{address}")
-    # The kubelet probes the pod's address like any other client. With a rate limit, other clients
-    # could make the probes fail and get the operator restarted.
-    listen = partial(WebServer, port=port, page=handle)
     if not host:
-        return [listen(host)]
-    hosts = {
-        str(sockaddr[0]) for *_, sockaddr in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    }
-    with contextlib.ExitStack() as on_failure:
-        servers = [
-            on_failure.enter_context(contextlib.closing(listen(resolved, dual_stack=False)))
-            for resolved in hosts
-        ]
-        on_failure.pop_all()
-    return servers
+        server.listen(host, port)
+        return
+    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    for resolved in {str(sockaddr[0]) for *_, sockaddr in found}:
+        server.listen(resolved, port, dual_stack=False)
 
 
 def _run_in_loop(

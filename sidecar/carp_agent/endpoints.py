@@ -5,7 +5,6 @@
 the detour, because the detour has no HTTP server of its own.
 """
 
-import threading
 import time
 from collections.abc import Iterator, Mapping
 from itertools import product
@@ -21,7 +20,7 @@ from carp_common.documents.detour_view import SLOTS
 from carp_common.objects.detour_report import NO_DETOUR, DetourReport
 from carp_common.runtime.logs import Log
 from carp_common.runtime.times import read_time
-from carp_common.runtime.webserver import HttpResponse, listen_when_possible
+from carp_common.runtime.webserver import HttpResponse, WebServer
 from carp_protocol.settings.host_port import parse_host_port
 
 _HUNG_S = 60.0
@@ -215,18 +214,11 @@ class Endpoints:
 
     def run(self, retry_s: float = _BIND_RETRY_S) -> None:
         """Serve forever, in a dedicated thread. Retries while the address cannot be bound."""
-        never = threading.Event()
-        server = listen_when_possible(
-            self._host,
-            self._port,
-            self._respond,
-            retry_s=retry_s,
-            stop=never,
-            complain=self._log.warning,
+        server = WebServer(self._respond)
+        self.bound = server.listen_when_possible(
+            self._host, self._port, retry_s=retry_s, warn=self._log.warning
         )
-        assert server is not None
-        self.bound = server.bound
-        server.run(None)
+        server.run()
 
     def _respond(self, path: str, _accept: str) -> HttpResponse:
         status, text = handle_request(path, self._stats, time.monotonic())

@@ -5,14 +5,13 @@ import atexit
 import contextlib
 import json
 import logging
-import re
 import socket
 import tempfile
 from functools import cache
 from pathlib import Path
 from typing import Any
 
-from carp_common.runtime.webserver import HttpResponse, _Handler
+from carp_common.runtime.webserver import HttpResponse, WebServer, _Connection
 from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.host.state_file import State, StateDir
 from unit.fake_daemon import FakeDaemon, group_status
@@ -94,21 +93,31 @@ def http_seeds() -> list[bytes]:
     return [*heads, b"GET /readyz?x HTTP/1.1\r\nHost: [::1\r\nConnection: keep-alive\r\n\r\nGET / HTTP/1.1\r\n\r\n"]
 
 
+@cache
+def _listener():
+    """A listener whose requests are served by the caller, in place of its threads."""
+    server = WebServer(_page)
+    server.listen("127.0.0.1", 0)
+    atexit.register(server.close)
+    (listener,) = server._listeners
+    listener.add_task = lambda _connection: None
+    return listener
+
+
 def http(data: bytes) -> None:
     ours, theirs = socket.socketpair()
     with ours, theirs:
         ours.settimeout(TIMEOUT_S)
-        with contextlib.suppress(OSError):
-            _Handler(theirs, data, _page)
-        theirs.shutdown(socket.SHUT_RDWR)
+        connection = _Connection(_listener(), theirs, ("", 0), _listener().adj, map={})
+        connection.received(data)
+        if connection.requests:
+            connection.service()
+        connection.handle_close()
         answer = b""
         with contextlib.suppress(OSError):
             while more := ours.recv(65_536):
                 answer += more
-    old = not re.fullmatch(
-        rb"[A-Z]+ /[!-~]* HTTP/1\.[01]\r?", data.split(b"\n")[0]
-    )  # taken for HTTP/0.9, whose answers have no head
-    assert not answer or answer.startswith(b"HTTP/1.") or old, answer[:80]
+    assert not answer or (answer.startswith(b"HTTP/1.") and answer[9:12] != b"500"), answer[:80]
 
 
 # ---- state file -----------------------------------------------------------------------------------------------

@@ -1,12 +1,11 @@
-"""A small threaded HTTP server for metrics and health checks, which resists floods of clients.
+"""The HTTP server for metrics and health checks: waitress, with limits against floods of clients.
 
-Any host may open connections, so the server limits the number of connections and threads, and the
-time that a client may take. One thread accepts connections and reads their requests. A client gets
-a thread of its own only when its request is complete. When too many clients wait, the oldest one
-with an incomplete request is disconnected.
+Any host may open connections, and waitress stops accepting when it has too many. So we close the
+oldest connections whose clients send no request or read no response. A connection carries one
+request, which lets an idle server sleep until the next client connects.
 
-A path can have a rate limit, and then has its own queue and threads too. So the clients of a busy
-path never delay those of another. A queued request is dropped when its client leaves.
+A path can have a rate limit, and then has its own threads too. So the clients of a busy path never
+delay those of another.
 
 The kubelet kills a container that does not answer its probes. So a server that listens on all
 addresses has a second socket for the loopback address, with limits of its own. A flood from the
@@ -14,46 +13,65 @@ network then cannot block the kubelet's probes.
 """
 
 import contextlib
-import io
-import math
-import re
-import select
+import logging
 import socket
 import threading
 import time
-from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from http.server import BaseHTTPRequestHandler
-from types import MappingProxyType
+from http import HTTPStatus
 from typing import Any
+from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
-_MAX_ACTIVE_CLIENTS = 8
-"""How many requests of one queue are served at a time. A scraper and two probes need three."""
-_CLIENT_TURN_S = 1.0
-"""Seconds after which a client that does not read its response must make room for a waiting one."""
-_RATE_PERIOD_S = 1.0
+from waitress import wasyncore
+from waitress.channel import HTTPChannel
+from waitress.parser import HTTPRequestParser
+from waitress.server import TcpWSGIServer
+from waitress.task import ThreadedTaskDispatcher
+from waitress.utilities import Error
+
+from carp_protocol.rate_limit import TokenBucket
+
+_THREADS = 2
+"""How many requests of one queue are served at a time."""
 _MAX_WAITING_CLIENTS = 64
-"""How many clients may be sending a request to one socket, and how many may wait in one queue."""
-_RESPONSE_TIMEOUT_S = 5.0
-"""Seconds that a client may take to read its response."""
-_REQUEST_TIMEOUT_S = 10.0
-"""Seconds that a client may take to send its request."""
-_REQUEST_BYTES = 65_536
-"""The size at which we stop reading a request. ``http.server`` rejects a longer line."""
-_REQUEST_PATH = re.compile(rb"\S+ +([^\s?]+)")
+"""How many clients may be sending a request to one socket."""
+_MAX_QUEUED_REQUESTS = 128
+"""How many complete requests may wait in one queue."""
+_MAX_UNREAD_RESPONSES = 8
+"""How many responses may wait in memory for slow clients. One can have a megabyte."""
+_CLIENT_TIMEOUT_S = 10.0
+"""Seconds that a client may take to send its request, or may pause in reading the response."""
 _PAUSE_S = 0.01
 """Seconds between two rounds of accepting and reading.
 
 The pause keeps a flood of clients from taking much processor time from the CARP elections.
 """
+_ACCEPTS_PER_ROUND = 8
 _LISTEN_BACKLOG = 128
+_ADJUSTMENTS: Mapping[str, Any] = {
+    "ident": "kubecarp",
+    "backlog": _LISTEN_BACKLOG,
+    "connection_limit": 1000,  # Our own limits apply long before this one.
+    "max_request_header_size": 65_536,
+    "max_request_body_size": 65_536,
+    # A larger response would go into a temporary file, and our file system may be read-only.
+    "outbuf_overflow": 2**30,
+    "outbuf_high_watermark": 2**30,
+    "log_socket_errors": False,
+}
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 """For each wildcard address, the loopback address to which the kubelet sends its probes."""
-_NO_LIMITS: Mapping[str, int] = MappingProxyType({})
+_METHODS = ("GET", "HEAD", "OPTIONS")
+"""HAProxy's health check uses OPTIONS by default."""
 OTHER_PATHS = ""
 """The key in ``rates`` for all paths that have no limit of their own."""
+_REFUSALS = "refusals"
+"""The queue of the requests that get status 429."""
+
+# Its warnings are about clients and full queues, so anybody could fill our log with them.
+logging.getLogger("waitress").setLevel(logging.ERROR)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,93 +90,90 @@ _Responder = Callable[[str, str], HttpResponse]
 class WebServer:
     """Answers GET, HEAD and OPTIONS requests with the result of ``page(path, accept)``.
 
-    An empty ``host`` means all addresses. With ``dual_stack``, "::" includes those of IPv4.
     ``rates`` has the most requests per second for each path, which protects the time-critical CARP
-    elections in the same process.
-
-    The constructor raises OSError if it cannot bind.
+    elections in the same process. Call ``listen`` for each address, and then ``run`` in a thread.
     """
 
-    def __init__(
-        self,
-        host: str,
-        port: int,
-        page: _Responder,
-        *,
-        dual_stack: bool = True,
-        rates: Mapping[str, int] = _NO_LIMITS,
-    ) -> None:
+    def __init__(self, page: _Responder, rates: Mapping[str, int] | None = None) -> None:
+        self._page = page
+        self._rates = rates or {}
+        self._sockets: dict[int, Any] = {}
+        """Everything that waitress polls, by file descriptor."""
+        self._listeners: list[_Listener] = []
+        self._stop = threading.Event()
+
+    def listen(self, host: str, port: int, *, dual_stack: bool = True) -> tuple[str, int]:
+        """Bind, and return the real address and port. Raises OSError.
+
+        An empty ``host`` means all addresses. With ``dual_stack``, "::" includes those of IPv4.
+        """
         if not host:
             host = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"
-        self._listeners = [
-            _Listener(listening, page, rates)
-            for listening in _listen(host, port, dual_stack=dual_stack)
+        sockets = _listen(host, port, dual_stack=dual_stack)
+        self._listeners += [
+            _Listener(self._respond, listening, self._sockets, self._rates) for listening in sockets
         ]
+        bound: tuple[str, int] = sockets[0].getsockname()[:2]
+        return bound
 
-    @property
-    def bound(self) -> tuple[str, int]:
-        """The address and the port on which the server really listens."""
-        return self._listeners[0].bound
+    def listen_when_possible(
+        self, host: str, port: int, *, retry_s: float, warn: Callable[[str], None]
+    ) -> tuple[str, int] | None:
+        """Retry ``listen`` until it succeeds. Return None if the server is stopped first.
 
-    def run(self, stop: int | None) -> None:
-        """Serve until the file descriptor ``stop`` is readable, or forever if it is None."""
+        The address may belong to an interface that appears later. ``warn`` is called once, with a
+        message about the first failure.
+        """
+        has_warned = False
+        while not self._stop.is_set():
+            try:
+                return self.listen(host, port)
+            except OSError as error:
+                if not has_warned:
+                    warn(
+                        f"cannot listen on {host}:{port} for metrics: {error.strerror or error}; "
+                        "trying again"
+                    )
+                has_warned = True
+            self._stop.wait(retry_s)
+        return None
+
+    def run(self) -> None:
+        """Serve until ``stop`` is called, and then close all sockets."""
         try:
-            while True:
-                poll = select.poll()
-                if stop is not None:
-                    poll.register(stop, select.POLLIN)
+            while not self._stop.is_set():
+                has_clients = any(listener.active_channels for listener in self._listeners)
+                wasyncore.poll2(1.0 if has_clients else None, self._sockets)  # type: ignore[arg-type]
                 for listener in self._listeners:
-                    for connection in (listener.socket, *listener.incomplete):
-                        poll.register(connection, select.POLLIN)
-                queued = [one for listener in self._listeners for one in listener.queued]
-                for connection in queued:
-                    poll.register(connection, select.POLLRDHUP)
-                # A queued request starts when a thread or the rate limit allows it. No socket
-                # signals that moment, so we poll again soon.
-                timeout_s = _PAUSE_S if queued else _CLIENT_TURN_S
-                readable = {descriptor for descriptor, _ in poll.poll(timeout_s * 1000)}
-                if stop in readable:
-                    return
-                for listener in self._listeners:
-                    listener.step(readable)
+                    listener.drop_slow_clients()
                 time.sleep(_PAUSE_S)
         finally:
             self.close()
 
-    def close(self) -> None:
-        """Close the sockets. ``run`` does this itself when it returns."""
+    def stop(self) -> None:
+        """Make ``run`` or ``listen_when_possible`` return. Any thread may call this."""
+        self._stop.set()
         for listener in self._listeners:
-            listener.close()
+            listener.pull_trigger()
 
+    def close(self) -> None:
+        """Close the sockets of a server that does not run."""
+        for listener in self._listeners:
+            for queue in listener.queues.values():
+                queue.set_thread_count(0)
+        wasyncore.close_all(self._sockets)
 
-def listen_when_possible(
-    host: str,
-    port: int,
-    page: _Responder,
-    *,
-    retry_s: float,
-    stop: threading.Event,
-    complain: Callable[[str], None],
-    rates: Mapping[str, int] = _NO_LIMITS,
-) -> WebServer | None:
-    """Return a server as soon as it can bind, or None if ``stop`` is set first.
-
-    Binding is retried because the address may belong to an interface that appears later.
-    ``complain`` is called once, with a warning about the first failure.
-    """
-    has_warned = False
-    while not stop.is_set():
-        try:
-            return WebServer(host, port, page, rates=rates)
-        except OSError as error:
-            if not has_warned:
-                complain(
-                    f"cannot listen on {host}:{port} for metrics: {error.strerror or error}; "
-                    "trying again"
-                )
-            has_warned = True
-        stop.wait(retry_s)
-    return None
+    def _respond(self, request: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+        if request["REQUEST_METHOD"] in _METHODS:
+            response = self._page(request["PATH_INFO"], request.get("HTTP_ACCEPT", ""))
+        else:
+            response = HttpResponse(HTTPStatus.NOT_IMPLEMENTED, b"use GET, HEAD or OPTIONS\n")
+        status = f"{response.status:d} {HTTPStatus(response.status).phrase}"
+        length = str(len(response.body))
+        start_response(
+            status, [("Content-Type", response.content_type), ("Content-Length", length)]
+        )
+        return [response.body]
 
 
 def _listen(host: str, port: int, *, dual_stack: bool) -> list[socket.socket]:
@@ -183,192 +198,88 @@ def _listen(host: str, port: int, *, dual_stack: bool) -> list[socket.socket]:
     return listening
 
 
-class _Handler(BaseHTTPRequestHandler):
-    """Answers a request that has been read already."""
+class _Parser(HTTPRequestParser):
+    """Accepts HTTP/1.1 without Host, as load balancers may send it, and turns keep-alive off."""
 
-    timeout = _RESPONSE_TIMEOUT_S
-    server_version = "kubecarp"
-    sys_version = ""
-
-    def __init__(self, connection: socket.socket, request: bytes, responder: _Responder) -> None:
-        self._request = request
-        self._responder = responder
-        super().__init__(connection, ("", 0), None)  # type: ignore[arg-type]
-
-    def setup(self) -> None:
-        super().setup()
-        self.rfile.close()
-        self.rfile = io.BytesIO(self._request)
-
-    def do_GET(self) -> None:
-        response = self._responder(self.path.partition("?")[0], self.headers.get("Accept", ""))
-        self.send_response(response.status)
-        self.send_header("Content-Type", response.content_type)
-        self.send_header("Content-Length", str(len(response.body)))
-        self.end_headers()
-        if self.command != "HEAD":
-            self.wfile.write(response.body)
-
-    # http.server looks up these names. HAProxy's health check uses OPTIONS by default.
-    do_HEAD = do_GET  # noqa: N815
-    do_OPTIONS = do_GET  # noqa: N815
-
-    def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
-        """Do not log requests."""
+    def parse_header(self, header_plus: bytes) -> None:
+        if b"\nhost:" not in header_plus.lower():
+            header_plus = header_plus.replace(b"\r\n", b"\r\nHost: localhost\r\n", 1)
+        super().parse_header(header_plus)
+        self.headers = {**self.headers, "CONNECTION": "close"}
+        self.connection_close = True
 
 
-class _Listener:
-    """One listening socket and its clients.
+class _Connection(HTTPChannel):
+    """Accepts lines that end without a carriage return, as scripts may send them."""
 
-    A client is in ``incomplete`` while it sends its request, and then in the queue of its path.
-    """
+    parser_class = _Parser
+
+    def received(self, data: bytes) -> bool:
+        return super().received(data.replace(b"\r", b"").replace(b"\n", b"\r\n"))
+
+
+class _TooManyRequests(Error):
+    code = HTTPStatus.TOO_MANY_REQUESTS.value
+    reason = HTTPStatus.TOO_MANY_REQUESTS.phrase
+
+
+class _Listener(TcpWSGIServer):
+    """One listening socket, with its clients, its rate limits and its queues."""
+
+    channel_class = _Connection
+    active_channels: dict[int, _Connection]  # type: ignore[assignment]
+    """The open connections, the oldest first."""
 
     def __init__(
-        self, listening: socket.socket, responder: _Responder, rates: Mapping[str, int]
+        self,
+        application: WSGIApplication,
+        listening: socket.socket,
+        sockets: dict[int, Any],
+        rates: Mapping[str, int],
     ) -> None:
-        listening.setblocking(False)
-        self.socket = listening
-        self.bound: tuple[str, int] = listening.getsockname()[:2]
-        self.incomplete: dict[socket.socket, tuple[float, bytearray]] = {}
-        """When each client connected, and the part of its request that has arrived."""
-        self._queues = {
-            path: _Queue(responder, rate) for path, rate in {OTHER_PATHS: 0, **rates}.items()
+        self.queues: dict[str, ThreadedTaskDispatcher] = {}
+        # The burst lets many load balancers probe at the same moment.
+        self._buckets = {
+            path: TokenBucket(rate, rate + _MAX_WAITING_CLIENTS) for path, rate in rates.items()
         }
+        super().__init__(
+            application,
+            sockets,
+            _sock=listening,
+            dispatcher=ThreadedTaskDispatcher(),  # It has no threads, because add_task skips it.
+            sockinfo=(listening.family, listening.type, listening.proto, listening.getsockname()),
+            bind_socket=False,
+            **_ADJUSTMENTS,
+        )
 
-    @property
-    def queued(self) -> list[socket.socket]:
-        """The clients that wait for a thread or for the rate limit."""
-        return [connection for queue in self._queues.values() for connection in queue.waiting]
+    def handle_accept(self) -> None:
+        for _ in range(_ACCEPTS_PER_ROUND):
+            super().handle_accept()
 
-    def step(self, readable: set[int]) -> None:
-        """Read, accept and start serving as much as is possible without blocking."""
-        now = time.monotonic()
-        for queue in self._queues.values():
-            queue.drop_departed(readable)
-        for connection, (opened, _) in list(self.incomplete.items()):
-            if now - opened > _REQUEST_TIMEOUT_S:
-                self._drop(connection)
-            elif connection.fileno() in readable:
-                self._read_untrusted(connection)
-        if self.socket.fileno() in readable:
-            self._accept(now)
-        for queue in self._queues.values():
-            queue.start_requests(now)
+    def add_task(self, task: Any) -> None:
+        """Queue the complete request of a connection, or its refusal."""
+        request = task.requests[0]
+        path = request.path if request.path in self._buckets else OTHER_PATHS
+        bucket = self._buckets.get(path)
+        is_full = len(self._queue(path).queue) >= _MAX_QUEUED_REQUESTS
+        if is_full or (bucket and not bucket.take(time.monotonic())):
+            request.error = _TooManyRequests("try again later")
+            path = _REFUSALS
+        self._queue(path).add_task(task)
 
-    def close(self) -> None:
-        for connection in (self.socket, *self.incomplete, *self.queued):
-            connection.close()
+    def _queue(self, path: str) -> ThreadedTaskDispatcher:
+        """Return a queue. Its threads start only now, because most paths are never requested."""
+        queue = self.queues.setdefault(path, ThreadedTaskDispatcher())
+        queue.set_thread_count(_THREADS)
+        return queue
 
-    def _accept(self, now: float) -> None:
-        for _ in range(_MAX_ACTIVE_CLIENTS):
-            try:
-                connection = self.socket.accept()[0]
-            except OSError:
-                return
-            connection.setblocking(False)
-            self.incomplete[connection] = (now, bytearray())
-            if len(self.incomplete) > _MAX_WAITING_CLIENTS:
-                self._drop(next(iter(self.incomplete)))
-
-    def _read_untrusted(self, connection: socket.socket) -> None:
-        _, request = self.incomplete[connection]
-        try:
-            data = connection.recv(_REQUEST_BYTES)
-        except OSError:
-            self._drop(connection)
-            return
-        request += data
-        has_all_headers = b"\n\r\n" in request or b"\n\n" in request
-        is_too_long = len(request) > _REQUEST_BYTES  # http.server then answers with an error.
-        # For example, `echo GET /healthz | nc` sends one line and closes its side.
-        has_ended_after_a_line = not data and request.endswith(b"\n")
-        if has_all_headers or is_too_long or has_ended_after_a_line:
-            del self.incomplete[connection]
-            queue = self._queues.get(_path_untrusted(request), self._queues[OTHER_PATHS])
-            queue.add(connection, bytes(request))
-        elif not data:
-            self._drop(connection)
-
-    def _drop(self, connection: socket.socket) -> None:
-        del self.incomplete[connection]
-        connection.close()
-
-
-def _path_untrusted(request: bytearray) -> str:
-    target = _REQUEST_PATH.match(request)
-    return target[1].decode("latin-1") if target else OTHER_PATHS
-
-
-class _Queue:
-    """The complete requests that share a rate limit and ``_MAX_ACTIVE_CLIENTS`` threads.
-
-    A ``rate`` of 0 means no limit. ``waiting`` and ``_served`` have the oldest client first.
-    """
-
-    def __init__(self, responder: _Responder, rate: int) -> None:
-        self.waiting: dict[socket.socket, bytes] = {}
-        self._served: dict[socket.socket, float] = {}
-        self._lock = threading.Lock()
-        """Protects ``_served``, from which each thread removes its own client."""
-        self._start_times = deque([-math.inf] * rate, rate)
-        self._responder = responder
-
-    def add(self, connection: socket.socket, request: bytes) -> None:
-        self.waiting[connection] = request
-        if len(self.waiting) > _MAX_WAITING_CLIENTS:
-            self._drop(next(iter(self.waiting)))
-
-    def drop_departed(self, closed: set[int]) -> None:
-        """Drop the requests of the clients whose file descriptors are in ``closed``.
-
-        A client that has closed only its sending side looks the same. It still gets its response if
-        its request does not have to wait.
-        """
-        for connection in [one for one in self.waiting if one.fileno() in closed]:
-            self._drop(connection)
-
-    def start_requests(self, now: float) -> None:
-        for connection in list(self.waiting):
-            is_limited = self._start_times and now - self._start_times[0] < _RATE_PERIOD_S
-            if is_limited or not self._reserve_thread(connection, now):
-                return
-            self._start_times.append(now)
-            arguments = connection, self.waiting.pop(connection)
-            try:
-                threading.Thread(target=self._respond, args=arguments, daemon=True).start()
-            except RuntimeError:  # The process has reached its limit of threads.
-                self._release(connection)
-
-    def _drop(self, connection: socket.socket) -> None:
-        del self.waiting[connection]
-        connection.close()
-
-    def _reserve_thread(self, connection: socket.socket, now: float) -> bool:
-        """Reserve one of the limited threads for a client, and return whether one was free.
-
-        If none is free and the oldest client has been served for ``_CLIENT_TURN_S``, we disconnect
-        that client. Its thread then ends, and a later call succeeds.
-        """
-        with self._lock:
-            if len(self._served) < _MAX_ACTIVE_CLIENTS:
-                self._served[connection] = now
-                return True
-            slowest, since = next(iter(self._served.items()))
-            if now - since >= _CLIENT_TURN_S:
-                with contextlib.suppress(OSError):
-                    slowest.shutdown(socket.SHUT_RDWR)
-            return False
-
-    def _respond(self, connection: socket.socket, request: bytes) -> None:
-        try:
-            # A client that disconnects early is not worth a log line.
-            with contextlib.suppress(OSError):
-                _Handler(connection, request, self._responder)
-                connection.shutdown(socket.SHUT_WR)
-        finally:
-            self._release(connection)
-
-    def _release(self, connection: socket.socket) -> None:
-        with self._lock:
-            del self._served[connection]
-        connection.close()
+    def drop_slow_clients(self) -> None:
+        """Close the connections that have taken too long, and the oldest if there are too many."""
+        clients = [one for one in self.active_channels.values() if not one.requests]
+        sending = [one for one in clients if not one.close_when_flushed]
+        reading = [one for one in clients if one.total_outbufs_len]
+        deadline = time.time() - _CLIENT_TIMEOUT_S
+        late = [one for one in sending if one.creation_time < deadline]
+        late += [one for one in reading if one.last_activity < deadline]
+        for client in {*sending[:-_MAX_WAITING_CLIENTS], *reading[:-_MAX_UNREAD_RESPONSES], *late}:
+            client.handle_close()

@@ -36,6 +36,35 @@ async def test_each_endpoint_responds() -> None:
         assert (await get(address, "/healthz", "POST"))[0] == 501
 
 
+@pytest.mark.parametrize(
+    "sent",
+    [
+        b"OPTIONS /healthz HTTP/1.0\r\n\r\n",
+        b"GET /healthz HTTP/1.1\r\n\r\n",
+        b"GET /healthz HTTP/1.0\n\n",
+        b"GET /healthz HTTP/1.1\r\nHost:\r\nConnection: keep-alive\r\n\r\n",
+        b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\nGET /metrics HTTP/1.1\r\nHost: x\r\n\r\n",
+    ],
+)
+async def test_a_handwritten_probe_gets_one_response_and_is_disconnected(sent: bytes) -> None:
+    async with served(FakeDaemon()) as address:
+        assert await asyncio.to_thread(exchange, address, sent) == (200, "ok\n")
+
+
+async def test_an_idle_server_does_not_wake_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    timeouts = []
+    poll = webserver.wasyncore.poll2
+
+    def recording_poll(timeout_s, sockets):
+        timeouts.append(timeout_s)
+        poll(timeout_s, sockets)
+
+    monkeypatch.setattr(webserver.wasyncore, "poll2", recording_poll)
+    async with served(FakeDaemon()) as address:
+        assert await get(address, "/healthz") == (200, "ok\n")
+        await until(lambda: timeouts[0] is None and timeouts[-1] is None)
+
+
 async def test_not_ready_names_the_group_and_the_interface() -> None:
     message = "interface vmx1 does not exist yet; the group starts when it does"
     daemon = FakeDaemon(
@@ -131,7 +160,7 @@ async def test_idle_remote_clients_do_not_block_local_ones(everywhere: str, near
             assert await get((address, port), "/healthz") == (200, "ok\n")
         remote_clients += [
             await asyncio.to_thread(socket.create_connection, (far, port), DEADLINE_S)
-            for _ in range(2 * webserver._MAX_ACTIVE_CLIENTS)
+            for _ in range(2 * webserver._MAX_WAITING_CLIENTS)
         ]
         assert await get((near, port), "/healthz") == (200, "ok\n")
         assert await get((far, port), "/healthz") == (200, "ok\n")
@@ -154,7 +183,7 @@ async def test_the_port_is_shared_with_no_other_program() -> None:
 
 
 async def test_a_client_that_sends_too_slowly_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(webserver, "_REQUEST_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(webserver, "_CLIENT_TIMEOUT_S", 0.3)
 
     def drip(address: tuple[str, int]) -> float:
         started = time.monotonic()
@@ -172,7 +201,7 @@ async def test_a_client_that_sends_too_slowly_is_disconnected(monkeypatch: pytes
         return time.monotonic() - started
 
     async with served(FakeDaemon()) as address:
-        assert await asyncio.to_thread(drip, address) < webserver._RESPONSE_TIMEOUT_S
+        assert await asyncio.to_thread(drip, address) < 5
 
 
 async def test_a_taken_address_is_a_warning_and_tried_again(caplog: pytest.LogCaptureFixture) -> None:
@@ -233,7 +262,7 @@ def test_bad_addresses_are_problems_of_the_configuration(text: str) -> None:
 @pytest.mark.slow
 def test_everything_is_loaded_before_the_first_election() -> None:
     """An import takes the GIL from the event loop. That once made a new master with adverts every 10 ms step down."""
-    libraries = ("http.server", "prometheus_client")
+    libraries = ("waitress.server", "prometheus_client")
     script = (
         f"import sys, carp_sidecar.daemon.process; print([name for name in {libraries} if name not in sys.modules])"
     )

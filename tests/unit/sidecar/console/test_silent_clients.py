@@ -5,6 +5,7 @@ test_control.py has the same for the control socket.
 
 import asyncio
 import contextlib
+import gc
 import select
 import socket
 import threading
@@ -43,8 +44,7 @@ def sidecar():
 @pytest.fixture
 def crowd(monkeypatch):
     """Opens connections. No deadline of a server ends them, so only making room can help a good client."""
-    monkeypatch.setattr(webserver, "_REQUEST_TIMEOUT_S", 600)
-    monkeypatch.setattr(webserver._Handler, "timeout", 600)
+    monkeypatch.setattr(webserver, "_CLIENT_TIMEOUT_S", 600)
     with contextlib.ExitStack() as stack:
 
         async def connect(address, count, sent):
@@ -69,13 +69,18 @@ async def test_silent_clients_make_room(crowd, caplog, server, sent):
     assert "ERROR" not in caplog.text
 
 
+def unread_responses():
+    return sum(bool(one.total_outbufs_len) for one in gc.get_objects() if type(one) is webserver._Connection)
+
+
 async def test_clients_that_do_not_read_make_room(crowd, monkeypatch):
     page = bytes(16_000_000)  # more than the kernel buffers
     monkeypatch.setattr(sidecar_endpoints, "render", lambda *_: (page, "text/plain"))
     async with sidecar() as address:
-        await crowd(address, webserver._MAX_ACTIVE_CLIENTS, b"GET /metrics HTTP/1.1\r\n\r\n")
+        await crowd(address, webserver._MAX_UNREAD_RESPONSES + 4, b"GET /metrics HTTP/1.1\r\n\r\n")
         assert await get(address, "/healthz") == (200, "ok\n")
         assert await get(address, "/metrics", "HEAD") == (200, "")
+        await until(lambda: unread_responses() == webserver._MAX_UNREAD_RESPONSES)
 
 
 @pytest.mark.needs("ipv6")
@@ -94,48 +99,37 @@ async def test_the_operator_accepts_a_port_alone():
 
 
 @pytest.mark.parametrize("server", [operator, agent])
-async def test_only_the_sidecar_rations_its_answers(monkeypatch, server):
-    """Kubelet would wait behind all other clients.
-
-    The period never ends here, so a ration would hold up the ninth request.
-    """
-    monkeypatch.setattr(webserver, "_RATE_PERIOD_S", 600)
+async def test_only_the_sidecar_has_rate_limits(monkeypatch, server):
+    """Other clients could make the kubelet's probes fail."""
+    monkeypatch.setattr(webserver.TokenBucket, "take", lambda *_: False)
     async with server() as address:
-        for _ in range(webserver._MAX_ACTIVE_CLIENTS + 1):
-            assert await get(address, "/healthz") == (200, "ok\n")
+        assert await get(address, "/healthz") == (200, "ok\n")
 
 
-async def test_ten_groups_are_probed_within_one_period_of_the_rate_limit(monkeypatch):
-    monkeypatch.setattr(webserver, "_RATE_PERIOD_S", 600)
-    names = [f"group-{number}" for number in range(10)]
+async def test_a_hundred_groups_can_be_probed_at_once():
+    names = [f"group-{number}" for number in range(100)]
     async with served(FakeDaemon(*(group_status(name, master=None) for name in names))) as address:
         answers = await asyncio.gather(*(get(address, f"/groups/{name}/master") for name in names))
-        assert answers == [(503, "BACKUP\n")] * 10
+        assert answers == [(503, "BACKUP\n")] * 100
 
 
 @pytest.mark.parametrize("path", ["/groups/intranet/master", "/metrics", "/readyz", "/unknown"])
-async def test_a_path_beyond_its_rate_limit_does_not_delay_healthz(crowd, monkeypatch, path):
-    monkeypatch.setattr(webserver, "_RATE_PERIOD_S", 600)
-    monkeypatch.setattr(sidecar_endpoints, "_RATES", dict.fromkeys(sidecar_endpoints._RATES, 1))
-    limit = webserver._MAX_WAITING_CLIENTS
+async def test_a_path_beyond_its_rate_limit_is_refused_and_does_not_affect_healthz(monkeypatch, path):
+    monkeypatch.setattr(sidecar_endpoints, "_RATES", dict.fromkeys(sidecar_endpoints._RATES, 0))
+    monkeypatch.setattr(webserver, "_MAX_WAITING_CLIENTS", 1)  # This is the burst, and no token comes back.
     daemon = FakeDaemon()
     async with served(daemon) as address:
-        still_open = await crowd(address, limit + 30, f"GET {path} HTTP/1.1\r\n\r\n".encode())
-        await until(lambda: still_open() == limit)
+        assert [(await get(address, path))[0] == 429 for _ in range(3)] == [False, True, True]
         assert await get(address, "/healthz?verbose") == (200, "ok\n")
         assert daemon.caught_up <= 2
 
 
-async def test_a_request_whose_client_has_left_is_not_served(monkeypatch):
-    monkeypatch.setattr(webserver, "_RATE_PERIOD_S", 600)
-    monkeypatch.setattr(sidecar_endpoints, "_RATES", {"/healthz": 1})
-    daemon = FakeDaemon()
-    async with served(daemon) as address:
+async def test_a_path_whose_requests_hang_has_a_limited_queue_and_does_not_delay_healthz(crowd, monkeypatch):
+    may_go_on = threading.Event()
+    monkeypatch.setattr(sidecar_endpoints, "in_slices", lambda *_: (may_go_on.wait(DEADLINE_S) and b"", "text/plain"))
+    monkeypatch.setattr(webserver, "_MAX_QUEUED_REQUESTS", 5)
+    async with sidecar() as address:
+        still_open = await crowd(address, 30, b"GET /metrics HTTP/1.1\r\n\r\n")
+        await until(lambda: still_open() <= 5 + webserver._THREADS)
         assert await get(address, "/healthz") == (200, "ok\n")
-        with socket.create_connection(address, DEADLINE_S) as client:
-            client.sendall(b"GET /healthz HTTP/1.1\r\n\r\n")
-            client.shutdown(socket.SHUT_WR)  # The server sees the same after a close.
-            assert await asyncio.to_thread(client.recv, 1) == b""
-        monkeypatch.setattr(webserver, "_RATE_PERIOD_S", 0)
-        assert await get(address, "/healthz") == (200, "ok\n")
-        assert daemon.caught_up == 2
+        may_go_on.set()
