@@ -170,7 +170,7 @@ case $1 in
         ;;
     build)
         make_venv "$2"
-        install_python_packages "$2" --build
+        install_python_packages "$2" --build packages
         give_to_owner
         ;;
     base)
@@ -181,7 +181,7 @@ case $1 in
         ;;
     all)
         make_venv "$2"
-        install_python_packages "$2" operator dev
+        install_python_packages "$2" operator dev packages
         "$2/bin/python" -m pip install --quiet --no-build-isolation --no-deps --editable .
         touch "$2/.base" "$2/.all"
         give_to_owner

@@ -1,12 +1,14 @@
 """Generates the man pages that the Debian package and the RPM install.
 
-``carp-sidecar`` and each of its commands have a page with the texts of ``--help``. The page of
-sidecar.toml comes from the table of settings.
+``carp-sidecar`` and each of its commands have a page with the texts of ``--help``, which
+argparse-manpage writes. The page of sidecar.toml comes from the table of settings.
 """
 
 import argparse
-import re
 import textwrap
+from functools import partial
+
+from argparse_manpage.manpage import Manpage
 
 from carp_protocol.settings.kinds import Table
 from carp_protocol.settings.table import GROUP, HEALTH_CHECK
@@ -19,7 +21,9 @@ PROGRAM = "carp-sidecar"
 SUMMARY = "move virtual IP addresses between Linux hosts"
 SECTION = 8
 CONFIG = "sidecar.toml"
-_ESCAPES = {"\\": "\\e", "-": "\\-", "'": "\\(aq", "`": "\\(ga", "^": "\\(ha"}
+_QUOTES = {"'": "\\(aq", "`": "\\(ga", "^": "\\(ha"}
+_ESCAPES = {"\\": "\\e", "-": "\\-", **_QUOTES}
+_NO_HYPHENATION = (".nh", ".ad l")
 _CONFIG_DESCRIPTION = """\
 carp-sidecar reads /etc/kubecarp/sidecar.toml. All members of a group need the same vhid,
 addresses and key. A duration is a string with a unit, such as "500ms", "1s" or "2m".
@@ -48,20 +52,34 @@ def man_pages(date: str) -> dict[str, str]:
     """Return the roff source of each page by its file name. ``date`` appears in the footer."""
     parser, commands = build_parser()
     summaries = command_summaries(parser)
-
-    lines = _common_sections(PROGRAM, SUMMARY, parser, date)
-    lines.append(".SH COMMANDS")
-    for command, summary in summaries.items():
-        lines += [".TP", _reference(f"{PROGRAM}-{command}"), _escape(summary)]
-    lines += _epilog_sections(parser.epilog or "")
-    pages = {f"{PROGRAM}.{SECTION}": [*lines, ".SH SEE ALSO", f".BR {CONFIG} (5)"]}
-
+    for one in (parser, *commands.values()):
+        # argparse would wrap the text for the terminal of the build.
+        one.formatter_class = partial(argparse.RawDescriptionHelpFormatter, width=1000)
+    # argparse-manpage would reflow the tables of the epilog under the heading COMMENTS.
+    epilog = _epilog_sections(parser.epilog or "")
+    parser.epilog = None
+    references = [_reference(f"{PROGRAM}-{command}") for command in commands]
+    overview = [_command_page(PROGRAM, SUMMARY, parser, date), *epilog, ".SH SEE ALSO", *references]
+    pages = {f"{PROGRAM}.{SECTION}": [*overview, f".BR {CONFIG} (5)"]}
     for command, command_parser in commands.items():
         name = f"{PROGRAM}-{command}"
-        lines = _common_sections(name, summaries[command], command_parser, date)
-        pages[f"{name}.{SECTION}"] = [*lines, ".SH SEE ALSO", _reference(PROGRAM)]
+        page = _command_page(name, summaries[command], command_parser, date)
+        pages[f"{name}.{SECTION}"] = [page, ".SH SEE ALSO", _reference(PROGRAM)]
     pages[f"{CONFIG}.5"] = _config_page(date)
     return {name: "\n".join(lines) + "\n" for name, lines in pages.items()}
+
+
+def _command_page(name: str, summary: str, parser: argparse.ArgumentParser, date: str) -> str:
+    page = Manpage(parser, format="single-commands-section")
+    page.prog = name
+    page.description = summary
+    page.section = SECTION
+    page.date = date
+    page.source = f"kubecarp {__version__}"
+    page.manual = "System Administration"
+    # A command that is copied from the page must have plain quotes, and no added hyphen.
+    title, _, body = str(page).translate(str.maketrans(_QUOTES)).rstrip().partition("\n")
+    return "\n".join([title, *_NO_HYPHENATION, body])
 
 
 def _config_page(date: str) -> list[str]:
@@ -79,8 +97,7 @@ def _config_page(date: str) -> list[str]:
 def _header(name: str, section: int, summary: str, date: str) -> list[str]:
     return [
         f'.TH {_escape(name.upper())} {section} {date} "kubecarp {__version__}"',
-        ".nh",
-        ".ad l",
+        *_NO_HYPHENATION,
         ".SH NAME",
         f"{_escape(name)} \\- {_escape(summary)}",
     ]
@@ -95,33 +112,6 @@ def command_summaries(parser: argparse.ArgumentParser) -> dict[str, str]:
     """Return the line that ``--help`` shows for each command."""
     (commands,) = (action for action in actions(parser) if action.dest == "command")
     return {choice.dest: choice.help for choice in commands._choices_actions}  # noqa: SLF001
-
-
-def _common_sections(
-    name: str, summary: str, parser: argparse.ArgumentParser, date: str
-) -> list[str]:
-    # argparse wraps the usage for the terminal of the build, and colors it from Python 3.14 on.
-    uncolored = re.sub(r"\x1b\[[0-9;]*m", "", parser.format_usage())
-    usage = " ".join(uncolored.split()[1:])
-    lines = [
-        *_header(name, SECTION, summary, date),
-        ".SH SYNOPSIS",
-        _escape(usage),
-        ".SH DESCRIPTION",
-        *_paragraphs(parser.description or ""),
-        ".SH OPTIONS",
-    ]
-    for action in actions(parser):
-        if action.help and action.help != argparse.SUPPRESS:
-            lines += [".TP", _argument_syntax(action), _escape(action.help)]
-    return lines
-
-
-def _argument_syntax(action: argparse.Action) -> str:
-    options = ", ".join(f"\\fB{_escape(option)}\\fR" for option in action.option_strings)
-    if action.nargs == 0:
-        return options
-    return f"{options} \\fI{_escape(str(action.metavar or action.dest))}\\fR".lstrip()
 
 
 def _paragraphs(text: str) -> list[str]:

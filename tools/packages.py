@@ -85,7 +85,7 @@ def debian_package(files: Path, target: Path) -> None:
         _copy(DEBIAN / "rtupdate", root / "usr/share/python3/runtime.d/kubecarp.rtupdate", 0o755)
         _copy(DEBIAN / "copyright", root / DOCUMENTATION / "copyright")
         _write(root / DOCUMENTATION / "changelog.gz", _debian_changelog(control))
-        _write(root / "usr/share/zsh/vendor-completions" / f"_{NAME}", _zsh_function())
+        _write(root / "usr/share/zsh/vendor-completions" / f"_{NAME}", _completion("zsh"))
 
         installed = sorted(path for path in root.rglob("*") if path.is_file())
         size_kb = sum(path.stat().st_size for path in installed) // 1024
@@ -108,7 +108,7 @@ def rpm_package(files: Path, target: Path) -> None:
         _copy(RPM / NAME, root / PROGRAM, 0o755)
         _copy(DEBIAN / NAME, root / LIBRARY / NAME)
         _copy(ROOT / "LICENSE", root / "usr/share/licenses/kubecarp/LICENSE")
-        _write(root / "usr/share/zsh/site-functions" / f"_{NAME}", _zsh_function())
+        _write(root / "usr/share/zsh/site-functions" / f"_{NAME}", _completion("zsh"))
         _normalize_modes(root)
         macros = {
             "kubecarp_version": __version__,
@@ -154,16 +154,7 @@ def _platforms() -> list[str]:
 
 
 def _completion(shell: str) -> str:
-    _, commands = build_parser()
-    return completion.script(shell, NAME, commands)
-
-
-def _zsh_function() -> str:
-    """Return the completion for zsh as a function that zsh loads at the first Tab.
-
-    The script only registers the completion. The added line runs it, so that the first Tab works.
-    """
-    return _completion("zsh") + f'eval "$_comps[{NAME}]"\n'
+    return completion.script(shell, *build_parser())
 
 
 def _debian_changelog(control: str) -> str:

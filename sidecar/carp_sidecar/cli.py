@@ -483,7 +483,7 @@ def main(argv: Sequence[str] | None = None, guardian: "Connection | None" = None
             )
         if arguments.command == "handover" and arguments.if_possible and not arguments.drain:
             commands["handover"].error("--if-possible needs --drain")
-        code = _dispatch(arguments, commands, guardian)
+        code = _dispatch(arguments, guardian)
         sys.stdout.flush()
         return code
     except ConfigError as error:
@@ -516,11 +516,7 @@ def _print_errors(*messages: str) -> None:
     sys.stderr.write("".join(f"{_PROGRAM}: {printable(message)}\n" for message in messages))
 
 
-def _dispatch(
-    arguments: argparse.Namespace,
-    commands: dict[str, argparse.ArgumentParser],
-    guardian: "Connection | None",
-) -> int:
+def _dispatch(arguments: argparse.Namespace, guardian: "Connection | None") -> int:
     match arguments.command:
         case "run":
             # Garbage collection during the imports was measured to cost a tenth of the startup
@@ -549,7 +545,7 @@ def _dispatch(
         case "completion":
             from carp_sidecar.console.completion import script
 
-            sys.stdout.write(script(arguments.shell, _PROGRAM, commands))
+            sys.stdout.write(script(arguments.shell, *build_parser()))
             return 0
         case "import":
             from carp_sidecar.importer.command import import_files

@@ -8,7 +8,9 @@ import shutil
 import subprocess
 import sys
 
+import argparse_manpage
 import pytest
+import shtab
 
 from carp_sidecar.cli import build_parser
 from tools import packages, release
@@ -65,7 +67,8 @@ def test_the_man_pages_have_every_command_and_option():
     for command, parser in build_parser()[1].items():
         assert f".BR carp-sidecar-{command} (8)" in overview
         options = pages[f"carp-sidecar-{command}.8"].partition(".SH OPTIONS")[2]
-        assert all(f"\\fB{option}\\fR" in options for action in parser._actions for option in action.option_strings)
+        names = {option for action in parser._actions for option in action.option_strings} - {"-h", "--help"}
+        assert all(f"\\fB{option}\\fR" in options for option in names)
 
 
 def test_the_man_pages_do_not_depend_on_the_width_or_colors_of_the_terminal(monkeypatch):
@@ -76,12 +79,14 @@ def test_the_man_pages_do_not_depend_on_the_width_or_colors_of_the_terminal(monk
     assert man_pages("2020-02-02") == wide
 
 
-def test_building_the_packages_needs_only_the_standard_library():
-    """`make deb` installs only what builds the wheel."""
+def test_building_the_packages_needs_only_the_extra_packages(tmp_path):
+    """`make deb` installs only that extra, and what builds the wheel."""
+    for library in (argparse_manpage, shtab):
+        (tmp_path / library.__name__).symlink_to(library.__path__[0])
     subprocess.run(
         [sys.executable, "-S", "-m", "tools.release", "--help"],
         cwd=packages.ROOT,
-        env={"PYTHONPATH": "sidecar"},
+        env={"PYTHONPATH": f"sidecar:{tmp_path}"},
         capture_output=True,
         timeout=120,
         check=True,

@@ -430,7 +430,7 @@ def test_key_prints_a_new_key_each_time() -> None:
 def test_completion_is_a_script_the_shell_understands(shell: str) -> None:
     script = program("completion", shell).stdout
     for command in COMMANDS:
-        assert f" {command}" in script
+        assert re.search(rf"\b{command}\b", script)
     if shutil.which(shell):
         done = subprocess.run(
             [shell, "-n"], input=script, text=True, capture_output=True, timeout=DEADLINE_S, check=False
@@ -444,7 +444,8 @@ def test_completion_is_a_script_the_shell_understands(shell: str) -> None:
     [
         (["carp-sidecar", "sta"], {"status"}),
         (["carp-sidecar", "demote", "--ex"], {"--exclude"}),
-        (["carp-sidecar", "completion", ""], {"bash", "zsh", "--help"}),
+        (["carp-sidecar", "completion", ""], {"bash", "zsh"}),
+        (["carp-sidecar", "handover", "w"], {"web", "wiki"}),
         (["carp-sidecar", "timeline", "web", "-o", ""], {"table", "html"}),
         (["carp-sidecar", "status", "--output", ""], {"table", "wide", "json", "name"}),
         (["carp-sidecar", "import", "-o", "/dev/nul"], {"/dev/null"}),
@@ -453,8 +454,8 @@ def test_completion_is_a_script_the_shell_understands(shell: str) -> None:
 )
 def test_completion_completes(words: list[str], expected: set[str]) -> None:
     quoted = " ".join(f"'{word}'" for word in words)
-    ask = f'COMP_WORDS=({quoted}); COMP_CWORD={len(words) - 1}; _carp_sidecar; printf "%s\\n" "${{COMPREPLY[@]}}"'
-    script = program("completion", "bash").stdout
+    ask = f'COMP_WORDS=({quoted}); COMP_CWORD={len(words) - 1}; _shtab_carp_sidecar; printf "%s\\n" "${{COMPREPLY[@]}}"'
+    script = program("completion", "bash").stdout + "\ncarp-sidecar() { printf 'db\\nweb\\nwiki\\n'; }"
     done = subprocess.run(
         ["bash", "-c", f"{script}\n{ask}"], capture_output=True, text=True, timeout=DEADLINE_S, check=True
     )
