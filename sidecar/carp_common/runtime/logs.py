@@ -4,9 +4,10 @@ A background thread writes the lines. So a slow consumer of the log, such as a f
 delay a CARP election or any other work.
 """
 
+import contextlib
 import logging
-import threading
-from queue import Empty, Full, Queue
+from logging.handlers import QueueHandler, QueueListener
+from queue import Full, Queue
 from typing import Any, TextIO
 
 from carp_common.runtime.logged_warnings import LoggedWarnings
@@ -61,7 +62,7 @@ class JsonFormatter(logging.Formatter):
         return json_text(line)
 
 
-class BackgroundLogHandler(logging.Handler):
+class BackgroundLogHandler(QueueHandler):
     """A handler that formats records at once and writes them in a background thread.
 
     If the reader of the stream is too slow, lines are dropped, and a later line reports how many.
@@ -69,92 +70,60 @@ class BackgroundLogHandler(logging.Handler):
     """
 
     def __init__(self, stream: TextIO, *, program: str = "") -> None:
-        super().__init__()
+        self._lines: Queue[str | None] = Queue(_MAX_QUEUED_LINES)
+        super().__init__(self._lines)
         self.stream = stream
         self._program = program
-        self._lines: Queue[str | None] = Queue(_MAX_QUEUED_LINES)
-        """The lines that wait to be written. None tells the writer thread to stop."""
         self._dropped = 0
-        self._queued = 0
-        self._written = 0
-        self._progress = threading.Condition()
         self._reader_hangs = False
-        self._writer = threading.Thread(target=self._write, name="logs", daemon=True)
+        self._writer = QueueListener(self._lines)
+        # A StreamHandler would hold its lock while the reader hangs, and Python waits for the
+        # locks of all handlers when it exits.
+        self._writer.handle = self._write  # type: ignore[method-assign,assignment]
         self._writer.start()
 
-    def emit(self, record: logging.LogRecord) -> None:
+    def prepare(self, record: logging.LogRecord) -> str:
         try:
-            line = self.format(record)
+            return self.format(record)
         except (TypeError, ValueError) as error:
-            line = f"a log line could not be written: {error}"
+            return f"a log line could not be written: {error}"
+
+    def enqueue(self, record: Any) -> None:
         try:
-            self._lines.put_nowait(line)
+            super().enqueue(record)
         except Full:
             self._dropped += 1
-        else:
-            self._queued += 1
 
     def flush(self) -> None:
         """Wait until the queued lines are written.
 
         If the reader hangs, the first call gives up after a second, and later calls do not wait.
         """
-        target = self._queued
-        with self._progress:
-            if self._writer.is_alive() and not self._reader_hangs:
-                self._reader_hangs = not self._progress.wait_for(
-                    lambda: self._written >= target, _FLUSH_S
-                )
+        with self._lines.all_tasks_done:
+            self._reader_hangs = self._reader_hangs or not self._lines.all_tasks_done.wait_for(
+                lambda: not self._lines.unfinished_tasks, _FLUSH_S
+            )
 
     def close(self) -> None:
         """Write the queued lines, waiting only briefly for a slow reader, and stop the thread."""
         logging.getLogger().removeHandler(self)
-        try:
-            self._lines.put(None, timeout=_FLUSH_S)
-        except Full:
-            pass  # The reader hangs, and the process must exit anyway.
-        else:
-            self._writer.join(_FLUSH_S)
+        self.flush()
+        with contextlib.suppress(Full):  # The method ``stop`` would wait for a reader that hangs.
+            self._writer.enqueue_sentinel()
+        self._reader_hangs = True  # No line is written any more, so ``flush`` must not wait.
         super().close()
 
-    def _write(self) -> None:
-        while True:
-            batch = self._take_all()
-            lines = [line for line in batch if line is not None]
-            text = "".join(f"{line}\n" for line in (*lines, *self._dropped_lines_warning()))
-            try:
-                if text:
-                    self.stream.write(text)
-                    self.stream.flush()
-            except (OSError, ValueError):
-                pass  # The stream is closed, which must not stop the program.
-            with self._progress:
-                self._written += len(lines)
-                self._reader_hangs = False
-                self._progress.notify_all()
-            if None in batch:
-                return
-
-    def _take_all(self) -> list[str | None]:
-        """Wait for at least one line, and return all that are queued."""
-        batch = [self._lines.get()]
-        try:
-            while True:
-                batch.append(self._lines.get_nowait())
-        except Empty:
-            return batch
-
-    def _dropped_lines_warning(self) -> list[str]:
-        """Return a warning line if any lines were dropped since the last call."""
-        dropped = self._dropped
-        if not dropped:
-            return []
-        self._dropped -= dropped  # Another thread may have dropped one more meanwhile.
-        message = f"{dropped} log lines were dropped because the reader was too slow"
-        if not self._program:
-            return [message]
-        record = logging.LogRecord(self._program, logging.WARNING, "", 0, message, None, None)
-        return [self.format(record)]
+    def _write(self, line: str) -> None:
+        if dropped := self._dropped:
+            self._dropped -= dropped  # Another thread may have dropped one more meanwhile.
+            message = f"{dropped} log lines were dropped because the reader was too slow"
+            record = logging.LogRecord(self._program, logging.WARNING, "", 0, message, None, None)
+            line += f"\n{self.format(record) if self._program else message}"
+        with contextlib.suppress(OSError, ValueError):  # A closed stream must not stop the program.
+            self.stream.write(f"{line}\n")
+            if self._lines.empty():
+                self.stream.flush()
+        self._reader_hangs = False
 
 
 class Log:
