@@ -7,11 +7,9 @@ settings themselves are validated by ``carp_protocol``.
 import json
 import re
 import tomllib
-from array import array
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from functools import partial
-from itertools import accumulate
 from pathlib import Path
 from typing import Any
 
@@ -35,24 +33,11 @@ DEFAULT_PATH = "/etc/kubecarp/sidecar.toml"
 _MAX_CONFIG_BYTES = 8 * MB
 """The size limit of the file. For comparison, 255 groups of 32 addresses need less than 1 MB."""
 _MAX_KEY_BYTES = MB
-_MAX_STRINGS = 1_000_000
 _MAX_TABLES = 500_000
-"""The limit for tables and lists.
-
-A group has about ten, and the parser needs up to 1 KB for each.
-"""
-_STRING_OR_COMMENT = (
-    r'"""(?:[^"\\]++|\\[\s\S]|"(?!"")|(?!))*+"{0,5}'  # a string of several lines
-    r"|'''(?:[^']++|'(?!'')|(?!))*+'{0,5}"  # the same without escapes
-    r'|"(?:[^"\\\n]++|\\.|(?!))*+"?'  # a string of one line, also in JSON
-    r"|'[^'\n]*+'?"  # the same without escapes
-    r"|#.*"  # a comment
-)
-"""Matches a string or a comment.
-
-Each alternative begins with a plain character, so that ``re`` can skip the text in between.
-"""
-_DEPTH_STEPS = bytes.maketrans(b"[{]}", b"\x01\x01\xff\xff")  # +1 and -1
+"""The limit for tables and lists. A group has about ten, and a parser needs up to 1 KB for each."""
+_KEY_PART = r"""(?:[\w-]++|"(?:[^"\\\n]|\\.|(?!))*+"|'[^'\n]*+')"""
+_DEEP_KEY = rf"(?m)(?:^|[{{,])[ \t[]*+(?:{_KEY_PART}[ \t]*+\.[ \t]*+){{{MAX_DEPTH}}}"
+"""Matches a key such as a.a.a with too many parts. For 30 000, tomllib would need gigabytes."""
 _KEEPALIVED_BLOCK = re.compile(r"^[ \t]*+(?:vrrp_instance|global_defs)[ \t{]", re.MULTILINE)
 _ERROR_IN_VALUE = re.compile(
     r"(?:Invalid value|Unclosed|Expected newline).*\(at line (\d+), column (\d+)\)"
@@ -133,7 +118,6 @@ def _read_document(
     try:
         text = to_text(data)
         on_text(text)
-        _check_nesting(text)
         text_warnings = [
             Problem(path, f"line {number} {message}") for number, message in odd_characters(text)
         ]
@@ -159,40 +143,20 @@ def _has_inline_keys(document: dict[str, Any]) -> bool:
     )
 
 
-def _check_nesting(text: str) -> None:
-    """Raise ValueError if the text is too complex to give to the parser.
-
-    For a dotted key such as a.a.a with 30 000 parts, the parser would need gigabytes of memory.
-    """
-    syntax, strings = re.subn(_STRING_OR_COMMENT, "", text, count=_MAX_STRINGS + 1)
-    if strings > _MAX_STRINGS:
-        raise ValueError(
-            f"has more than {_MAX_STRINGS} strings and comments; check that it is the right file"
-        )
-    if max(sum(map(syntax.count, characters)) for characters in ("[{.", "]}")) > _MAX_TABLES:
+def _parse(text: str, path: str) -> dict[str, Any]:
+    language = "JSON" if path.endswith(".json") else "TOML"
+    too_deep = f"is nested more than {MAX_DEPTH} levels deep; look for brackets that are not closed"
+    if language == "TOML" and re.search(_DEEP_KEY, text):
+        raise ValueError(too_deep)
+    if sum(map(text.count, "[{." if language == "TOML" else "[{")) > _MAX_TABLES:
         raise ValueError(
             f"has more than {_MAX_TABLES} tables and lists; check that it is the right file"
         )
-    steps = array("b", _keep_only(b"[{]}", syntax).translate(_DEPTH_STEPS))
-    has_deep_key = b"." * (MAX_DEPTH + 1) in _keep_only(b".=,\n", syntax)
-    if has_deep_key or MAX_DEPTH + 1 in accumulate(steps):
-        raise ValueError(
-            f"is nested more than {MAX_DEPTH} levels deep; look for brackets that are not closed"
-        )
-
-
-def _keep_only(characters: bytes, text: str) -> bytes:
-    """Return ``text`` with all but these characters removed."""
-    return text.encode().translate(
-        None, bytes(byte for byte in range(256) if byte not in characters)
-    )
-
-
-def _parse(text: str, path: str) -> dict[str, Any]:
-    language = "JSON" if path.endswith(".json") else "TOML"
     try:
         document = json.loads(text) if language == "JSON" else tomllib.loads(text)
-    except (ValueError, RecursionError) as error:
+    except RecursionError:
+        raise ValueError(too_deep) from None
+    except ValueError as error:
         message = f"is not valid {language}: {error}"
         if _KEEPALIVED_BLOCK.search(text):
             remedy = f"translate it with: carp-sidecar import {shell_quote(path)}"
