@@ -12,7 +12,7 @@ def _import(name: str, data: bytes, **others: str) -> None:
     No message may repeat the password of the seeds, wherever a mutation has moved it.
     """
     try:
-        texts = {**others, name: to_text(data)}
+        texts = {**others, name: to_text(data, "surrogateescape")}
     except ValueError:
         return
     try:

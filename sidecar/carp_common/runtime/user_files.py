@@ -11,6 +11,7 @@ valid UTF-8 is read as Windows-1252.
 import contextlib
 import errno
 import io
+import json
 import os
 import select
 import stat
@@ -21,7 +22,7 @@ from typing import Any
 
 from carp_common.runtime.output import shell_quote
 from carp_protocol.errors import ConfigError, Problem
-from carp_protocol.settings.user_text import to_text, wide_encoding
+from carp_protocol.settings.user_text import WINDOWS_1252, to_text
 
 MB = 1024 * 1024
 _CHUNK_BYTES = 64 * 1024
@@ -59,10 +60,10 @@ class UnreadableFile(BadFile):
     """A file cannot be opened or read, as opposed to having invalid content."""
 
 
-def read_text(path: str, limit: int, *, stdin: bool = False) -> str:
+def read_text(path: str, limit: int, *, stdin: bool = False, errors: str = WINDOWS_1252) -> str:
     """Return the text of a file of at most ``limit`` bytes. Raises BadFile.
 
-    With ``stdin``, the path ``-`` means standard input.
+    With ``stdin``, the path ``-`` means standard input. ``errors`` is passed to ``to_text``.
     """
     if stdin and path == "-":
         data = sys.stdin.buffer.read(limit + 1)
@@ -70,7 +71,7 @@ def read_text(path: str, limit: int, *, stdin: bool = False) -> str:
     else:
         data, _ = read_bytes(path, limit)
     try:
-        return to_text(data)
+        return to_text(data, errors)
     except ValueError as error:
         raise BadFile(path, str(error)) from error
 
@@ -109,7 +110,9 @@ def read_log(path: str) -> Iterator[str]:
         try:
             if stream.peek().startswith(_GZIP_MAGIC):
                 stream = gzip.GzipFile(fileobj=stream)
-            encoding = wide_encoding(stream.peek(_CHUNK_BYTES)) or "utf-8"
+            start = stream.peek(_CHUNK_BYTES)[:4]
+            # After logrotate's copytruncate, a log begins with zeros, which are no sign of UTF-32.
+            encoding = json.detect_encoding(start if any(start) else b"")
             text = io.TextIOWrapper(stream, encoding, "replace")
             yield from iter(lambda: text.readline(MB), "")
         except (EOFError, gzip.BadGzipFile, zlib.error) as error:

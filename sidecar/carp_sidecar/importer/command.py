@@ -9,6 +9,7 @@ from argparse import Namespace
 
 from carp_common.runtime.user_files import MB, BadFile, read_text
 from carp_protocol.errors import ConfigError, Problem
+from carp_protocol.settings.user_text import without_escapes
 from carp_sidecar.importer.bsd.command import import_bsd
 from carp_sidecar.importer.bsd.formats import recognize
 from carp_sidecar.importer.keepalived.command import NO_INSTANCE, NoInstance, import_text
@@ -42,7 +43,8 @@ def import_files(arguments: Namespace) -> int:
     """
     # Read each file only once, because it may be a pipe.
     files = dict.fromkeys([arguments.file, *arguments.more_files])
-    texts = {file: read_text(file, _MAX_BYTES) for file in files}
+    # A password has to keep its bytes, whatever their encoding is.
+    texts = {file: read_text(file, _MAX_BYTES, errors="surrogateescape") for file in files}
     keepalived_files = [
         file
         for file, text in texts.items()
@@ -85,7 +87,7 @@ def _import_keepalived(text: str, arguments: Namespace, *, is_certain: bool) -> 
         message = "is not for files of keepalived, because VRRP is no CARP; leave it out"
         raise ConfigError([Problem(option, message) for option in options])
     try:
-        return import_text(text, arguments)
+        return import_text(without_escapes(text), arguments)
     except NoInstance as error:
         if is_certain:
             raise

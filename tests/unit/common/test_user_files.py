@@ -12,6 +12,7 @@ from carp_common.runtime.user_files import MB, BadFile, read_text
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.user_yaml import read_yaml
 from carp_protocol.errors import ConfigError
+from carp_protocol.settings.user_text import secret_bytes
 from carp_sidecar.cli import main
 from carp_sidecar.daemon.config_file import load
 
@@ -142,15 +143,31 @@ def test_a_pipe_without_an_end_is_refused(monkeypatch, command, silence_s, cause
     "piece, times, cause",
     [
         ("#", 8 * MB + 1, "larger than 8 MB"),
-        ("[", 101, "100 levels"),
+        ("x = {", 100_000, "100 levels"),
         ('"a".', 30_000, "100 levels"),
         ("[],", MB, "500000 tables"),
-        ('"",', MB, "1000000 strings"),
+        ("'a,b' . ", 30_000, "100 levels"),
     ],
 )
 def test_a_configuration_beyond_a_limit_is_refused(saved, piece, times, cause):
     with pytest.raises(ConfigError, match=cause):
         load(saved(piece * times))
+
+
+@pytest.mark.parametrize("name, start", [("sidecar.toml", "group = "), ("sidecar.json", '{"group": ')])
+@pytest.mark.parametrize("depth", [101, 300, 450, 900, 980, 5000, 100_000])
+def test_lists_of_any_depth_are_an_error_of_the_configuration(saved, name, start, depth):
+    with pytest.raises(ConfigError):
+        load(saved(start + "[" * depth + "]" * depth + "}" * start.count("{"), name=name))
+
+
+@pytest.mark.parametrize("password", [b"a\0bcdefg", b"\0abcdefg", b"a\0", b"\xff\xfeodd", b"\xe9t\xe9"])
+def test_a_binary_password_keeps_its_bytes(password):
+    assert secret_bytes(password) == password
+
+
+def test_a_log_that_begins_with_zeros_is_read_as_utf_8(saved):
+    assert list(user_files.read_log(saved(b"\0" * 8 + b"\nline\n", name="a.log")))[-1] == "line\n"
 
 
 @pytest.mark.parametrize(

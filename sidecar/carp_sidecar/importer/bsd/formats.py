@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from enum import Enum
 
 from carp_common.runtime.user_files import MB
-from carp_protocol.settings.user_text import odd_characters
+from carp_protocol.settings.user_text import odd_characters, without_escapes
 from carp_sidecar.importer.bsd import shell, ucarp
 from carp_sidecar.importer.bsd.firewall import read_firewall
 from carp_sidecar.importer.bsd.host import UNKNOWN, Host, UnreadableFile
@@ -95,7 +95,7 @@ def read_host(texts: Mapping[str, str]) -> Host:
                 'download the configuration again without "Encrypt this configuration file"',
             )
         if kind is Format.FIREWALL:
-            read_firewall(file, original, host)
+            read_firewall(file, without_escapes(original), host)  # expat accepts no escapes.
             continue
         text = _prepare_text(file, original, host)
         if kind is Format.DEBIAN:
@@ -142,7 +142,7 @@ def _prepare_text(file: str, text: str, host: Host) -> str:
         raise UnreadableFile(
             file, "is larger than 1 MB, the limit for such a file; check that it is the right one"
         )
-    for number, message in odd_characters(text):
+    for number, message in odd_characters(without_escapes(text)):
         # The code point is omitted, because the character may be part of a password.
         host.leave(Line(file, number, ""), "line", "It " + re.sub(r" \(U\+\w+\)", "", message))
     return _TEMPLATE.sub(UNKNOWN, text)

@@ -267,7 +267,7 @@ def _key(vhid: Vhid, host: Host) -> bytes | None:
     line = vhid.lines.get("pass", vhid.line)
     if UNKNOWN in vhid.password or "\n" in vhid.password or "\r" in vhid.password:
         return None
-    password = vhid.password.encode()
+    password = vhid.password.encode(errors="surrogateescape")
     if not password:
         return NO_PASSWORD
     if len(password) > PASSWORD_LENGTH and vhid.system is System.UCARP:

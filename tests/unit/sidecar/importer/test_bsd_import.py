@@ -581,3 +581,11 @@ def test_the_daemon_does_not_load_the_import():
     ).stdout
     assert "carp_sidecar.daemon.daemon" in loaded.split()
     assert not {"carp_sidecar.importer", "pyexpat"} & set(loaded.split())
+
+
+@pytest.mark.parametrize("password", [b"caf\xe9", b"caf\xc3\xa9", b"\x81\xc3\xa9"])
+def test_an_imported_password_has_the_bytes_of_its_source(tmp_path, password):
+    source = tmp_path / "rc.conf"
+    source.write_bytes(b"# gr\xfc\xdfe\n" + ALIAS.encode().replace(b"hunter2", password))
+    main(["import", str(source), "-o", str(tmp_path / "sidecar.toml")])
+    assert load(str(tmp_path / "sidecar.toml")).groups[0].authentication.key == password
