@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from carp_common.documents.egress import EgressReason
 from carp_common.objects.detour_report import DetourReport, EgressReport
+from carp_common.runtime.enumerations import join_names
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import ASSIGNED_CONDITION
 from carp_operator.egress.blocks import LAYOUT
@@ -102,8 +103,7 @@ class ServiceReports:
         if problems:
             node, worst = min(problems, key=lambda problem: _URGENCY[problem[1].reason])
             others = {other for other, one in problems if one.reason is worst.reason} - {node}
-            also = f" and {len(others)} more" if others else ""
-            return worst._replace(message=f"node {node}{also}: {worst.message}")
+            return worst._replace(message=f"node {join_names([node, *others], 1)}: {worst.message}")
         if not nodes:
             return Outcome(EgressReason.NO_PODS, "it selects no pod on a ready node")
         where = f"{len(nodes)} nodes" if len(nodes) > 1 else "1 node"

@@ -10,6 +10,7 @@ are still here, the message states the condition under which they move.
 
 from collections.abc import Iterator, Mapping
 
+from carp_common.runtime.enumerations import join_names
 from carp_common.status.sidecar import GroupStatus
 
 _MAX_LISTED_ADDRESSES = 3
@@ -89,6 +90,4 @@ def _effect(group: GroupStatus) -> str:
 
 def _list_addresses(group: GroupStatus) -> str:
     addresses = [entry["address"] for entry in group["addresses"]]
-    shown = ", ".join(addresses[:_MAX_LISTED_ADDRESSES])
-    more = len(addresses) - _MAX_LISTED_ADDRESSES
-    return f"{shown} and {more} more" if more > 0 else shown
+    return join_names(addresses, _MAX_LISTED_ADDRESSES, last=", ")

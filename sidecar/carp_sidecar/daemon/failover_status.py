@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from ipaddress import ip_address
 from typing import NamedTuple
 
+from carp_common.runtime.enumerations import join_names
 from carp_common.status.sidecar import PRIMARY_CHECK, BackupFault, FailoverStatus, GroupStatus
 from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import GroupConfig, Mode
@@ -143,6 +144,5 @@ def _address_faults(backup: _Backup) -> Iterator[tuple[str, str]]:
 
 
 def _listed(addresses: Collection[bytes]) -> str:
-    shown = ", ".join(str(ip_address(one)) for one in sorted(addresses)[:_SHOWN_ADDRESSES])
-    more = len(addresses) - _SHOWN_ADDRESSES
-    return f"{shown} and {more} more" if more > 0 else shown
+    texts = (str(ip_address(one)) for one in sorted(addresses))
+    return join_names(texts, _SHOWN_ADDRESSES, last=", ")

@@ -12,6 +12,7 @@ from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Any, NamedTuple
 
 from carp_common.objects import k8s
+from carp_common.runtime.enumerations import join_names
 from carp_operator.api.outages import outage_of
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.service import Service
@@ -219,7 +220,7 @@ def _likely_causes(target: _Target, error: int, policies_of: Policies, *, has_wa
     causes.append(f"the pod network between {master} and the pods")
     if error == errno.EHOSTUNREACH or not has_way:
         causes.append("the routers, switches or hypervisors on the way from this computer")
-    return f"check {', '.join(causes[:-1])} and {causes[-1]}"
+    return f"check {join_names(causes)}"
 
 
 def _may_isolate(policy: k8s.NetworkPolicySpec, selector: Mapping[str, str]) -> bool:

@@ -7,6 +7,7 @@ the cluster yet.
 from collections.abc import Container, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv6Address
 
+from carp_common.runtime.enumerations import join_names
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import API_ADDRESS_ANNOTATION
 from carp_operator.api.node import Node
@@ -66,9 +67,8 @@ def api_address_warning(name: str) -> str:
 
 def _check_priorities(group: CarpGroup, nodes: Container[str]) -> Iterator[str]:
     if unknown := sorted(node for node in group.priorities if node not in nodes):
-        names = ", ".join(unknown[:_NAMED_NODES])
-        rest = f" and {len(unknown) - _NAMED_NODES} more" if len(unknown) > _NAMED_NODES else ""
-        yield f"`priorities` lists unknown nodes: {names}{rest}"
+        names = join_names(unknown, _NAMED_NODES, last=", ")
+        yield f"`priorities` lists unknown nodes: {names}"
 
 
 def prefers_no_node(group: CarpGroup, nodes: Iterable[Node]) -> bool:

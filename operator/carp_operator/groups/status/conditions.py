@@ -5,11 +5,12 @@ from typing import NamedTuple
 
 from carp_common.documents.group_entry import GroupEntry
 from carp_common.objects.group import Outage
+from carp_common.runtime.enumerations import join_names
 from carp_operator.api.conditions import Condition, storable_text
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
 from carp_operator.groups.plan.spec_warnings import spec_warnings
-from carp_operator.groups.status.member_messages import NO_BACKUP, describe_used_address, join_names
+from carp_operator.groups.status.member_messages import NO_BACKUP, describe_used_address, join_nodes
 from carp_operator.groups.status.member_status import StatusInput
 from carp_operator.groups.status.rollout import has_rolled_out, reconciling, stalled
 from carp_operator.groups.stored import AlteredWrite
@@ -246,7 +247,7 @@ def _ready_condition_without_master(inputs: StatusInput) -> Condition:
     for name, (_, error) in inputs.unready.items():
         nodes_by_error.setdefault(error, []).append(name)
     detail = "; ".join(
-        f"{join_names(nodes)}: {error}"
+        f"{join_nodes(nodes)}: {error}"
         for error, nodes in list(nodes_by_error.items())[:_MAX_NAMED_NODES]
     )
     return Condition(
@@ -461,12 +462,8 @@ def split_brain_condition(inputs: StatusInput) -> Condition:
 
 def _join_nodes(names: list[str]) -> str:
     """Format names as "a, b and c", listing at most five of them."""
-    if len(names) > _MAX_NAMED_NODES:
-        return (
-            f"{', '.join(names[:_MAX_NAMED_NODES])} and "
-            f"{_more_nodes(len(names) - _MAX_NAMED_NODES)}"
-        )
-    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:]))) or "no node"
+    rest = _more_nodes(len(names) - _MAX_NAMED_NODES)
+    return join_names(names, _MAX_NAMED_NODES, rest=rest) or "no node"
 
 
 def _more_nodes(number: int) -> str:

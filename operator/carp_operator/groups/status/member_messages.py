@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from carp_common.objects.group_report import GroupReport
+from carp_common.runtime.enumerations import join_names
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from carp_operator.api.reasons import Reason
@@ -45,7 +46,7 @@ def describe_warning(
     warning: MemberWarning, nodes: Sequence[str], group: CarpGroup, vhid: int
 ) -> str:
     """Return the message for a warning that all these nodes report."""
-    names = join_names(nodes)
+    names = join_nodes(nodes)
     match warning.reason:
         case Reason.ADDRESS_TAKEN if warning.detail:
             return describe_used_address(group, warning.detail, warning.subject)
@@ -115,11 +116,10 @@ def describe_demotions(names: Iterable[str]) -> str:
     )
 
 
-def join_names(nodes: Sequence[str]) -> str:
+def join_nodes(nodes: Sequence[str]) -> str:
     """Format the names of nodes as "a, b and c".
 
     A long list ends with "more nodes". It gives no count, because each change of a stored message
     costs a write.
     """
-    names = [*nodes[:_MAX_NAMED], "more nodes"] if nodes[_MAX_NAMED:] else nodes
-    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+    return join_names(nodes, _MAX_NAMED, rest="more nodes")

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from carp_common.objects.detour_report import DetourReport
 from carp_common.objects.group_report import ClientListState, GroupReport
+from carp_common.runtime.enumerations import join_names
 from carp_common.status.notes import rule_of
 from carp_operator.api.node import CarpNode
 from carp_operator.api.reasons import Note
@@ -93,8 +94,7 @@ def _detour_warnings(detour: DetourReport, ready_nodes: Container[str]) -> Itera
     # These hosts do not answer pings, but are not avoided. If Kubernetes says that one is ready, a
     # firewall probably drops the pings.
     if unknown := sorted(host for host in detour.unknown_hosts if host in ready_nodes):
-        others = f" and {len(unknown) - 1} more" if len(unknown) > 2 else ""
-        hosts = unknown[0] + others if others else " and ".join(unknown)
+        hosts = join_names(unknown, 1 if len(unknown) > 2 else None)
         message = f"its pings to {hosts} get no answer; allow them between the nodes"
         yield NodeWarning(Note.NO_PING, message)
     elif detour.isolated:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from carp_common.objects.detour_report import DetourReport, SpreadReport
 from carp_common.objects.group import GroupStatus
+from carp_common.runtime.enumerations import join_names
 from carp_operator.api.names import ENDPOINT_CHECK
 from carp_operator.api.node import CarpNode
 from carp_operator.api.reasons import SpreadReason
@@ -216,7 +217,7 @@ def _summarize(shares: tuple[Share, ...], report: SpreadReport) -> SpreadStatus:
     }
     left_out = {fault: nodes for fault, nodes in nodes_by_fault.items() if nodes}
     faults = [
-        f"no share for {_abbreviate(nodes)}: {_REMEDIES[reason]}"
+        f"no share for {join_names(nodes, 1)}: {_REMEDIES[reason]}"
         for reason, nodes in left_out.items()
     ]
     serving = sum(share.percent > 0 for share in shares)
@@ -250,12 +251,8 @@ def _other_causes(shares: tuple[Share, ...]) -> Iterator[str]:
     for reason, nodes in idle.items():
         if nodes:
             cause = _CAUSES.get(reason) or f"the master reports {reason or 'no reason'}"
-            yield f"no share for {_abbreviate(nodes)}: {cause}"
+            yield f"no share for {join_names(nodes, 1)}: {cause}"
     if without_pod:
         yield (
-            f"no share is needed for {_abbreviate(without_pod)}: the Service has no ready pod there"
+            f"no share is needed for {join_names(without_pod, 1)}: the Service has no ready pod there"
         )
-
-
-def _abbreviate(nodes: list[str]) -> str:
-    return f"{nodes[0]} and {len(nodes) - 1} more" if nodes[1:] else nodes[0]
