@@ -1,6 +1,6 @@
-"""Defines the constants of routes in rtnetlink, and decodes a route. It does no I/O.
+"""Defines the constants of routes and policy rules, and encodes and decodes routes without I/O.
 
-The names are those of linux/rtnetlink.h.
+The names are those of linux/rtnetlink.h and linux/fib_rules.h.
 """
 
 import socket
@@ -21,8 +21,13 @@ RTA_GATEWAY = 5
 RTA_PRIORITY = 6
 RTA_PREFSRC = 7
 RTA_MULTIPATH = 9
+RTA_TABLE = 15
 RTA_VIA = 18
 RTA_NH_ID = 30
+
+FRA_IIFNAME = 3
+FRA_PRIORITY = 6
+FRA_TABLE = 15
 
 RTN_UNICAST = 1
 RTN_LOCAL = 2
@@ -35,8 +40,8 @@ RTPROT_STATIC = 4
 RTPROT_CARP = 112
 """Marks the routes that kubecarp has added."""
 
-_ROUTE = struct.Struct("=BB3xBxB4x")
-"""The family, the prefix length, the protocol and the type in ``struct rtmsg``."""
+_ROUTE = struct.Struct("=BBBxBBBB4x")
+"""``struct rtmsg``: family, lengths of destination and source, table, protocol, scope and type."""
 _INDEX_BYTES = 4
 _FAMILY_BYTES = 2
 
@@ -70,9 +75,22 @@ class Route(NamedTuple):
         return [_next_hop(self.attribute(RTA_OIF), self.encoded_attributes)]
 
 
+def own_route_header(
+    family: int,
+    prefix_length: int,
+    table: int,
+    kind: int,
+    *,
+    scope: int = 0,
+    source_length: int = 0,
+) -> bytes:
+    """Encode the start of a request that adds or deletes a route of kubecarp."""
+    return _ROUTE.pack(family, prefix_length, source_length, table, RTPROT_CARP, scope, kind)
+
+
 def decode_route(body: bytes) -> Route:
     """Decode the body of a message of the type ``RTM_NEWROUTE``."""
-    family, prefix_length, protocol, kind = _ROUTE.unpack_from(body)
+    family, prefix_length, _, _, protocol, _, kind = _ROUTE.unpack_from(body)
     return Route(family, prefix_length, protocol, kind, body[_ROUTE.size :])
 
 

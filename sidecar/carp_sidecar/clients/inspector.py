@@ -34,9 +34,6 @@ _OPEN_STATES = (conntrack.ESTABLISHED, conntrack.FIN_WAIT, conntrack.CLOSE_WAIT)
 _PORTS = struct.Struct("!HH")
 _LAST_METRIC = struct.pack("=I", 2**31 - 1)
 
-# linux/rtnetlink.h
-_ROUTE = struct.Struct("=BBxxBBxB4x")
-_RTA_TABLE = 15
 
 _ByAddress = dict[bytes, list[Record]]
 
@@ -109,13 +106,13 @@ def _outdate_cached_routes(addresses: Collection[bytes], link: int) -> None:
     tables = {rt.RT_TABLE_MAIN}
     with contextlib.suppress(OSError):
         tables.update(table for _, table in policy_rules(socket.AF_INET6))
-    header = _ROUTE.pack(socket.AF_INET6, 128, rt.RT_TABLE_MAIN, rt.RTPROT_CARP, rt.RTN_UNICAST)
+    header = rt.own_route_header(socket.AF_INET6, 128, rt.RT_TABLE_MAIN, rt.RTN_UNICAST)
     header += netlink.attribute(rt.RTA_OIF, struct.pack("=I", link))
     header += netlink.attribute(rt.RTA_PRIORITY, _LAST_METRIC)
     with contextlib.closing(Netfilter(socket.NETLINK_ROUTE)) as kernel:
         for address, table in product(addresses, tables - {0, rt.RT_TABLE_LOCAL}):
             route = header + netlink.attribute(rt.RTA_DST, address)
-            route += netlink.attribute(_RTA_TABLE, struct.pack("=I", table))
+            route += netlink.attribute(rt.RTA_TABLE, struct.pack("=I", table))
             for kind, flags in ((RTM_NEWROUTE, netlink.CREATE), (RTM_DELROUTE, 0)):
                 with contextlib.suppress(OSError):
                     kernel.ask(netlink.request(kind, netlink.ACK | flags, route))

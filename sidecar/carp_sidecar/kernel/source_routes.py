@@ -17,7 +17,7 @@ change the priorities which the kernel chooses for the rules of other programs.
 
 import socket
 import struct
-from functools import lru_cache
+from functools import lru_cache, partial
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from itertools import chain
 
@@ -31,9 +31,6 @@ from carp_sidecar.kernel.macvlan import is_ours
 _IP = IPv4Address | IPv6Address
 _parse = lru_cache(256)(ip_address)
 _IPV6_HALVES = (IPv6Address("::"), IPv6Address("8000::"))
-
-# linux/rtnetlink.h
-_ROUTE = struct.Struct("=BBBxBBBB4x")
 
 
 def routed_addresses(group: GroupConfig, parent: Link) -> tuple[_IP, ...]:
@@ -89,11 +86,13 @@ def encode_del(device: int, address: _IP) -> list[bytes]:
 
 
 def _bodies(device: int, address: _IP) -> list[bytes]:
-    kind = rt.RT_TABLE_LOCAL, rt.RTPROT_CARP, rt.RT_SCOPE_HOST, rt.RTN_LOCAL
+    local_route = partial(
+        rt.own_route_header, table=rt.RT_TABLE_LOCAL, kind=rt.RTN_LOCAL, scope=rt.RT_SCOPE_HOST
+    )
     target = attribute(rt.RTA_DST, address.packed) + attribute(
         rt.RTA_OIF, struct.pack("=I", device)
     )
     if address.version == 4:
-        return [_ROUTE.pack(socket.AF_INET, address.max_prefixlen, 0, *kind) + target]
-    header = _ROUTE.pack(socket.AF_INET6, address.max_prefixlen, 1, *kind)
+        return [local_route(socket.AF_INET, address.max_prefixlen) + target]
+    header = local_route(socket.AF_INET6, address.max_prefixlen, source_length=1)
     return [header + target + attribute(rt.RTA_SRC, half.packed) for half in _IPV6_HALVES]

@@ -18,6 +18,7 @@ from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table, legacy_table_names
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import DUMP, attributes, request
+from carp_common.kernel.route_messages import FRA_IIFNAME
 from carp_common.kernel.rtnetlink import RTM_GETRULE
 from carp_common.kernel.table_names import OUR_PREFIX
 
@@ -54,7 +55,6 @@ def _name_pattern(value: bytes) -> bytes:
 
 # ---- ip rule (linux/fib_rules.h) ----
 
-_FRA_IIFNAME = 3
 _RULE_HEADER = struct.Struct("=B11x")
 _VERSIONS = {socket.AF_INET: 4, socket.AF_INET6: 6}
 
@@ -72,7 +72,7 @@ def policy_rules() -> list[RuleSet]:
         dump_request = request(RTM_GETRULE, DUMP, _RULE_HEADER.pack(socket.AF_UNSPEC))
         # ``skip=0`` strips no bytes from a reply, so it begins with the address family.
         for rule in kernel.dump(dump_request, skip=0):
-            name = dict(attributes(rule[_RULE_HEADER.size :])).get(_FRA_IIFNAME)
+            name = dict(attributes(rule[_RULE_HEADER.size :])).get(FRA_IIFNAME)
             if name and rule[0] in by_family:
                 by_family[rule[0]].incoming.add(name)
     return [rules for rules in by_family.values() if rules.incoming]
