@@ -254,5 +254,6 @@ def _other_causes(shares: tuple[Share, ...]) -> Iterator[str]:
             yield f"no share for {join_names(nodes, 1)}: {cause}"
     if without_pod:
         yield (
-            f"no share is needed for {join_names(without_pod, 1)}: the Service has no ready pod there"
+            f"no share is needed for {join_names(without_pod, 1)}: "
+            "the Service has no ready pod there"
         )
