@@ -78,10 +78,10 @@ def test_the_endpoints_are_served_over_http(stats: Stats, log: Log) -> None:
     threading.Thread(target=server.run, daemon=True).start()
     bound = wait_for(lambda: server.bound)
     assert bound
-    assert ask(bound, b"GET /healthz?x=1 HTTP/1.1\r\nHost: x\r\n\r\n") == ("HTTP/1.0 200 OK", "ok\n")
-    assert ask(bound, b"HEAD /healthz HTTP/1.1\r\n\r\n") == ("HTTP/1.0 200 OK", "")
-    assert ask(bound, b"GET /x HTTP/1.1\r\n\r\n")[0] == "HTTP/1.0 404 Not Found"
-    assert ask(bound, b"GET /readyz HTTP/1.1\r\n\r\n")[0] == "HTTP/1.0 503 Service Unavailable"
+    assert ask(bound, b"GET /healthz?x=1 HTTP/1.1\r\nHost: x\r\n\r\n") == ("HTTP/1.1 200 OK", "ok\n")
+    assert ask(bound, b"HEAD /healthz HTTP/1.1\r\n\r\n") == ("HTTP/1.1 200 OK", "")
+    assert ask(bound, b"GET /x HTTP/1.1\r\n\r\n")[0] == "HTTP/1.1 404 Not Found"
+    assert ask(bound, b"GET /readyz HTTP/1.1\r\n\r\n")[0] == "HTTP/1.1 503 Service Unavailable"
 
 
 def test_an_address_that_is_taken_is_tried_again(stats: Stats, log: Log, tmp_path: Path) -> None:
