@@ -16,7 +16,7 @@ def stranded_frontends(view: View, snapshot: HostSnapshot) -> frozenset[Frontend
     served = {
         frontend.key
         for frontend in view.frontends
-        if frontend.obstacle is SkipReason.TOO_LARGE
+        if frontend.skip_reason is SkipReason.TOO_LARGE
         or any(pod.host not in silent for pod in frontend.endpoints)
     }
     return frozenset(frontend.key for frontend in view.frontends) - served

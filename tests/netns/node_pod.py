@@ -146,9 +146,9 @@ def _node(name, address):
 def _is_healthy(node):
     report = node.groups[GROUP]
     detour = node.detour
-    faults = [node.problems, node.outdated_view, node.links_down]
-    faults += [report.demotion, report.failing_checks, report.warnings, report.missing_addresses]
-    faults += [report.forwarding_fault, report.authentication_failed, report.conflicting_mac]
-    faults += [detour.reason, detour.problems, detour.avoided, detour.unknown, detour.outdated_proxy]
-    is_current = node.sidecar_running and node.observed_generation == node.generation
+    faults = [node.status.problems, node.status.outdated_view, node.links_down]
+    faults += [report.demotion.total, report.failing_checks, report.warnings, report.missing_addresses]
+    faults += [report.forwarding_fault, report.authentication_failed, report.address_conflict.mac]
+    faults += [detour.reason, detour.problems, detour.avoided, detour.unknown_hosts, detour.outdated_proxy]
+    is_current = node.sidecar_running and node.status.observed_generation == node.generation
     return is_current and report.state == "Master" and detour.probing and not any(faults)

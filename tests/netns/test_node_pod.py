@@ -32,7 +32,7 @@ def pod(lab):
 
 
 def lasting_conditions(node):
-    return [(one.program, one.condition) for one in node.logged_warnings if one.lasting]
+    return [(one.program, one.condition) for one in node.status.logged_warnings if one.lasting]
 
 
 # ---- from the sidecar to the agent ---------------------------------------------------------------------------------
@@ -43,7 +43,7 @@ def test_a_failing_check_and_a_refused_entry(pod):
     pod.configure(healthChecks=[check])
     report = pod.wait_group(lambda report: report.failing_checks and report.warnings, "the check fails")
     assert "refused" in report.failing_checks["web"]
-    assert (report.fitness, report.demotion, report.warning_codes) == (
+    assert (report.fitness, report.demotion.total, report.warning_codes) == (
         Fitness.FAILING,
         128,
         (Code.MASTER_CANNOT_SERVE,),
@@ -68,10 +68,12 @@ def test_a_lost_carrier_a_missing_fence_and_a_refused_handover(pod, lab):
     pod.wait_healthy()
 
     pod.configure(fence="Lifetime")
-    assert pod.wait_group(lambda report: report.unfenced, "the fence is off").unfenced_code == Code.CONFIGURED
+    assert pod.wait_group(lambda report: report.fence.reason, "the fence is off").fence.code == Code.CONFIGURED
     pod.configure(handover={"id": "1", "to": "10.77.0.9", "requestedAt": write_time(time.time())})
-    report = pod.wait_group(lambda report: report.handover_id == "1" and not report.unfenced, "the request is answered")
-    assert "knows no member 10.77.0.9" in report.handover_refusal
+    report = pod.wait_group(
+        lambda report: report.handover.id == "1" and not report.fence.reason, "the request is answered"
+    )
+    assert "knows no member 10.77.0.9" in report.handover.refusal
     pod.wait_healthy()
 
 
@@ -85,11 +87,11 @@ def test_a_sidecar_that_exits_and_finds_its_ports_taken(pod):
         probes.bind(("", 9112))
         pod.sidecar.start()
         pod.wait_node(lambda node: ("sidecar", "probe-port") in lasting_conditions(node), "the warning arrives")
-        report = pod.wait_group(lambda report: report.client_list == "Failing", "the client list fails")
-        assert "9112" in report.client_list_reason
+        report = pod.wait_group(lambda report: report.client_list.state == "Failing", "the client list fails")
+        assert "9112" in report.client_list.reason
     pod.wait_node(lambda node: ("sidecar", "probe-port") not in lasting_conditions(node), "the warning ends")
     pod.sidecar.request("reload")
-    pod.wait_group(lambda report: report.client_list == "Alone", "the client list lacks only a backup")
+    pod.wait_group(lambda report: report.client_list.state == "Alone", "the client list lacks only a backup")
     pod.wait_healthy()
 
 
@@ -97,7 +99,7 @@ def test_a_sidecar_that_exits_and_finds_its_ports_taken(pod):
 def test_a_host_with_another_key_that_takes_the_address(pod, lab):
     """The sidecar remembers such a host for a minute."""
     stranger = Sidecar(lab, lab["c"], [group(virtual_mac=False, take_used_addresses=True, **STEADY)]).start()
-    pod.wait_group(lambda report: report.authentication_failed and report.conflicting_mac, "the host is reported")
+    pod.wait_group(lambda report: report.authentication_failed and report.address_conflict.mac, "the host is reported")
     stranger.stop()
     pod.wait_healthy(timeout_s=120)
 
@@ -124,9 +126,9 @@ def test_a_configuration_that_cannot_be_written(pod):
     mode = folder.stat().st_mode
     folder.chmod(mode & ~0o222)
     pod.configure(version="v2")
-    node = pod.wait_node(lambda node: node.groups[GROUP].demoted_by == ("outdated",), "the node steps back")
+    node = pod.wait_node(lambda node: node.groups[GROUP].demotion.names == ("outdated",), "the node steps back")
     assert "cannot be written" in node.problem_of(GROUP)
-    assert node.groups[GROUP].demotion == DEMOTION
+    assert node.groups[GROUP].demotion.total == DEMOTION
     folder.chmod(mode)
     pod.wait_healthy()
     assert pod.sidecar.group()["version"] == "v2"
@@ -143,7 +145,7 @@ def test_an_api_server_that_refuses_the_node(pod):
 @pytest.mark.slow
 def test_services_that_the_agent_may_not_read(pod):
     pod.api.failures["GET /api/v1/services"] = 403, b'{"message":"forbidden"}'
-    node = pod.wait_node(lambda node: node.outdated_view and node.detour.reason, "the detour is off")
+    node = pod.wait_node(lambda node: node.status.outdated_view and node.detour.reason, "the detour is off")
     assert "cannot read services" in node.detour.reason
     pod.api.failures.clear()
     pod.wait_healthy()
@@ -175,7 +177,7 @@ def test_a_dead_host_and_a_damaged_view(pod, lab):
 def test_a_node_without_the_rules_of_kube_proxy(pod):
     namespace = pod.host.namespace
     namespace.run("nft", "delete table ip kube-proxy")
-    report = pod.wait_group(lambda report: report.demotion == DEMOTION, "the agent demotes the group")
+    report = pod.wait_group(lambda report: report.demotion.total == DEMOTION, "the agent demotes the group")
     assert "has no rules in the kernel" in report.forwarding_fault
     namespace.ip("link add cilium_host type veth peer name cilium_net")
     pod.wait_node(lambda node: node.detour.reason_code == Code.CILIUM_ALONE and node.detour.cilium, "Cilium is found")

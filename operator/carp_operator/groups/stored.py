@@ -21,13 +21,12 @@ class AlteredWrite:
     error: str = ""
     """The API server's reason, if it has refused this part instead of altering it silently."""
 
-    def explains(self, wanted: object, held: object) -> bool:
-        """Return whether this alteration explains why ``held`` differs from ``wanted``.
+    def explains(self, desired: object, actual: object) -> bool:
+        """Return whether this alteration explains why the ``actual`` value is not the ``desired``.
 
-        ``wanted`` is the desired value and ``held`` the stored one. If the result is true, another
-        write would change nothing.
+        If it does, another write would change nothing.
         """
-        return not self.again and self.sent == wanted and self.stored == (held or {})
+        return not self.again and self.sent == desired and self.stored == (actual or {})
 
     @property
     def fields(self) -> tuple[str, ...]:

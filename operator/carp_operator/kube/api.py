@@ -30,6 +30,7 @@ from urllib3.util.ssl_ import create_urllib3_context
 
 import kubernetes
 from carp_common.documents.json_types import Json
+from carp_common.documents.schema import salvage
 from carp_common.objects import k8s
 from carp_operator.api.errors import OperatorError
 from carp_operator.api.names import FIELD_MANAGER
@@ -277,8 +278,9 @@ class Api:
                 listing.limit = ""
                 listing.continue_token = ""
                 continue
-            listing.items += page.get("items") or ()
-            metadata = k8s.metadata_of(page)
+            parsed = salvage(k8s.Page, page)
+            listing.items += parsed.items or ()
+            metadata = parsed.metadata
             listing.continue_token = metadata.continue_token
             if not listing.continue_token:
                 listing.version = int(metadata.resource_version or 0)

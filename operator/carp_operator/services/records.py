@@ -16,8 +16,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address
 
+import msgspec
+
+from carp_common.objects.group import ServiceRecord, ServiceRecords
 from carp_operator.api.group import CarpGroup, format_time, parse_time, read_addresses
-from carp_operator.api.names import SERVICES_ANNOTATION
 from carp_operator.api.service import Service
 
 Address = IPv4Address | IPv6Address
@@ -196,19 +198,18 @@ def record_text(records: Iterable[AddressRecord], uid: str) -> str:
 
     ``uid`` is empty if the group does not exist yet.
     """
-    entries = []
-    for record in records:
-        entry = {"address": str(record.address), "service": record.service}
-        if record.share:
-            entry["share"] = record.share
-        if record.kept_until:
-            entry["keptUntil"] = format_time(record.kept_until)
-        if record.ports:
-            entry["ports"] = " ".join(sorted(record.ports))
-        if record.is_guest:
-            entry["role"] = _GUEST
-        entries.append(entry)
-    return json.dumps({"uid": uid, "services": entries}, separators=(",", ":"))
+    entries = tuple(
+        ServiceRecord(
+            address=str(record.address),
+            service=record.service,
+            share=record.share,
+            kept_until=format_time(record.kept_until) if record.kept_until else "",
+            ports=" ".join(sorted(record.ports)),
+            role=_GUEST if record.is_guest else "",
+        )
+        for record in records
+    )
+    return json.dumps(msgspec.to_builtins(ServiceRecords(uid, entries)), separators=(",", ":"))
 
 
 def _read_records(group: CarpGroup) -> Iterator[AddressRecord]:
@@ -217,24 +218,15 @@ def _read_records(group: CarpGroup) -> Iterator[AddressRecord]:
     Anything unreadable is skipped, and is later written again from the statuses of the Services.
     """
     assert group.made is not None
-    try:
-        stored = json.loads(group.made.annotations.get(SERVICES_ANNOTATION, ""))
-        is_restored = stored["uid"] not in ("", group.uid)
-        for entry in stored["services"]:
-            (address,) = read_addresses([entry["address"]])
-            kept_until: float | None
-            if is_restored:
-                kept_until = (parse_time(group.created) or 0.0) + _RESERVATION_S
-            else:
-                kept_until = parse_time(entry.get("keptUntil", ""))
-            if address in group.addresses:
-                yield AddressRecord(
-                    address,
-                    str(entry["service"]),
-                    _short_key(str(entry.get("share", ""))),
-                    kept_until or 0.0,
-                    frozenset(entry.get("ports", "").split()),
-                    entry.get("role") == _GUEST,
-                )
-    except (KeyError, TypeError, ValueError, AttributeError, RecursionError):
+    if (stored := group.made.records) is None:
         return
+    for entry in stored.services:
+        kept_until = parse_time(entry.kept_until) or 0.0
+        if stored.uid not in ("", group.uid):  # The group was restored from a backup.
+            kept_until = (parse_time(group.created) or 0.0) + _RESERVATION_S
+        for address in set(read_addresses([entry.address])).intersection(group.addresses):
+            ports = frozenset(entry.ports.split())
+            share = _short_key(entry.share)
+            yield AddressRecord(
+                address, entry.service, share, kept_until, ports, entry.role == _GUEST
+            )

@@ -15,13 +15,13 @@ from typing import Any
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import BadNode
 from carp_common.documents.group_entry import GroupEntry
-from carp_common.objects.node import NO_KEYS
+from carp_common.documents.schema import PARSE_ERRORS, read
+from carp_common.objects.node import NO_KEYS, KeyReferences
 from carp_protocol.settings.key_case import snake
 
 KeyName = tuple[str, str]
 """Identifies a key by the UID of the CarpGroup that owns it, and its name in that group."""
 
-_KEY_REFERENCE_FIELDS = frozenset({"secret_name", "owner", "sign", "accept"})
 _NODE_IP = "$(NODE_IP)"
 
 
@@ -47,15 +47,11 @@ def _key_names_untrusted(group: GroupEntry) -> list[KeyName]:
     authentication = group.get("authentication")
     if not isinstance(authentication, dict):
         raise BadNode("the entry has no authentication")
-    owner = authentication.get("owner")
-    accepted: object = authentication.get("accept", [])
-    names: list[Any] = [
-        authentication.get("sign"),
-        *(accepted if isinstance(accepted, list) else [None]),
-    ]
-    if not isinstance(owner, str) or not all(isinstance(name, str) for name in names):
-        raise BadNode("the entry does not name its keys")
-    return [(owner, name) for name in names]
+    with contextlib.suppress(*PARSE_ERRORS):
+        keys = read(KeyReferences, authentication)
+        if keys.owner is not None and keys.sign is not None:
+            return [(keys.owner, name) for name in (keys.sign, *keys.accept)]
+    raise BadNode("the entry does not name its keys")
 
 
 def groups_without_keys(node: CarpNode, keys: Mapping[KeyName, str]) -> frozenset[str]:
@@ -158,7 +154,7 @@ def _group_untrusted(
     authentication = {
         key: value
         for key, value in translated["authentication"].items()
-        if key not in _KEY_REFERENCE_FIELDS
+        if key not in KeyReferences.__struct_fields__
     }
     authentication["key"] = signing
     if accepted:

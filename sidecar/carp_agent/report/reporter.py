@@ -339,7 +339,7 @@ class Reporter:
         return self._latest == self._written
 
     @property
-    def has_new_verdict(self) -> bool:
+    def has_new_unresponsive_hosts(self) -> bool:
         """Whether the detour's set of unresponsive hosts differs from that in the stored status."""
         written = self._written.detour if self._written else NO_DETOUR
         return _unresponsive_hosts(self.detour) != _unresponsive_hosts(written)

@@ -9,7 +9,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, cast
 
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sidecar.client_lists import ClientLists
@@ -22,8 +22,10 @@ from carp_common.documents.control_requests import (
     StatusRequest,
     WatchRequest,
 )
+from carp_common.documents.json_types import Json
+from carp_common.documents.schema import Document, salvage
 from carp_common.runtime.control_connection import Connection
-from carp_common.status.sidecar import ConfigStatus, SidecarStatus
+from carp_common.status.sidecar import SidecarStatus
 
 _ANSWER_S = 5.0
 """The timeout for a response of the sidecar."""
@@ -63,6 +65,22 @@ class ControlConnection(Connection):
         return BadResponse(f"the sidecar sent a line that is {fault}")
 
 
+class _Response(Document):
+    """The sidecar's response to any request."""
+
+    ok: bool = False
+    result: Any = None
+    error: str = "the sidecar refused"
+    problems: tuple[Any, ...] = ()
+
+
+class _Reloaded(Document):
+    """The fields of the sidecar's ``ConfigStatus`` that say how a reload has ended."""
+
+    refused: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
+
+
 def reload(path: str, timeout_s: float = _RELOAD_S) -> tuple[list[str], list[str]]:
     """Ask the sidecar to reload its configuration file.
 
@@ -71,13 +89,8 @@ def reload(path: str, timeout_s: float = _RELOAD_S) -> tuple[list[str], list[str
     """
     with ControlConnection(path) as control:
         response = control.ask(timeout_s, **ReloadRequest(command="reload"))
-    _expect_ok(response)
-    config: ConfigStatus | None = response.get("result")
-    if not isinstance(config, dict):
-        return [], []
-    refused = [str(name) for name in config.get("refused") or ()]
-    problems = [str(problem) for problem in config.get("problems") or ()]
-    return refused, problems
+    reloaded = salvage(_Reloaded, _expect_ok(response).result)
+    return list(reloaded.refused), list(reloaded.problems)
 
 
 def handover(path: str, group: str, to: str | None, *, force: bool = False) -> None:
@@ -113,12 +126,11 @@ def send_local_pods(control: ControlConnection, pods: Mapping[str, bool]) -> Non
     _expect_ok(control.ask(_ANSWER_S, **request))
 
 
-def _expect_ok(response: dict[str, Any]) -> None:
-    if response.get("ok") is not True:
-        problems = response.get("problems")
-        if not isinstance(problems, list) or not problems:
-            problems = [response.get("error", "the sidecar refused")]
-        raise SidecarRefused([str(problem) for problem in problems])
+def _expect_ok(line: Json) -> _Response:
+    response = salvage(_Response, line)
+    if not response.ok:
+        raise SidecarRefused(list(map(str, response.problems)) or [response.error])
+    return response
 
 
 class StatusFollower:
@@ -228,10 +240,8 @@ class StatusFollower:
                 yield
 
 
-def _document_untrusted(response: dict[str, Any]) -> SidecarStatus:
-    document: SidecarStatus | None = response.get("result")
-    if response.get("ok") is not True or not isinstance(document, dict):
-        raise BadResponse(
-            f"the sidecar refused to report its status: {str(response.get('error'))[:200]}"
-        )
-    return document
+def _document_untrusted(line: Json) -> SidecarStatus:
+    response = salvage(_Response, line)
+    if not response.ok or not isinstance(response.result, dict):
+        raise BadResponse(f"the sidecar refused to report its status: {response.error[:200]}")
+    return cast(SidecarStatus, response.result)

@@ -252,7 +252,7 @@ def frontends(
     """Yield a frontend for each address and port of the Service ``name``.
 
     ``node`` and ``zone`` say where we run, which decides the preference among the pods. ``zone`` is
-    empty if it is unknown. If the detour must leave a frontend to kube-proxy, its ``obstacle``
+    empty if it is unknown. If the detour must leave a frontend to kube-proxy, its ``skip_reason``
     field gives the reason.
     """
     is_too_large = _is_too_large(service, slices)
@@ -266,7 +266,7 @@ def frontends(
                 policy_local=address.policy_local, has_affinity=service.has_affinity
             )
             if is_too_large:
-                yield frontend._replace(obstacle=SkipReason.TOO_LARGE)
+                yield frontend._replace(skip_reason=SkipReason.TOO_LARGE)
                 continue
             pods = _pods(targets.get((port.name, port.protocol), ()), len(address.packed))
             ready = [pod for pod in pods.values() if pod.ready]
@@ -283,7 +283,9 @@ def frontends(
             # make the same choice.
             lacks_zone = bool(ready) and by_zone and not zone
             reason = _skip_reason(port, lacks_zone=lacks_zone)
-            yield frontend._replace(endpoints=endpoints, sources=address.sources, obstacle=reason)
+            yield frontend._replace(
+                endpoints=endpoints, sources=address.sources, skip_reason=reason
+            )
 
 
 def endpoints_by_address(
@@ -311,7 +313,7 @@ def without_pods(service: Service, found: Sequence[Frontend]) -> tuple[str, ...]
     served = {
         frontend.address
         for frontend in found
-        if frontend.endpoints or frontend.obstacle is SkipReason.TOO_LARGE
+        if frontend.endpoints or frontend.skip_reason is SkipReason.TOO_LARGE
     }
     empty = {frontend.address for frontend in found} - served
     return tuple(text for packed, text in service.assigned if packed in empty)

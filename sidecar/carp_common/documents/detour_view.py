@@ -17,9 +17,12 @@ from collections import defaultdict
 from enum import IntEnum, StrEnum
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
-from typing import Any, NamedTuple
+from typing import Annotated, Literal, NamedTuple
+
+import msgspec
 
 from carp_common.documents.egress import Egress
+from carp_common.documents.schema import Document, read
 
 VIEW_FILE = "view.json"
 STATUS_FILE = "status.json"
@@ -43,6 +46,7 @@ API_SERVICE = "default/kubernetes"
 PROTOCOLS = {"TCP": 6, "UDP": 17, "SCTP": 132}
 FrontendKey = tuple[bytes, int, int]
 """The packed address, the IP protocol number and the port of a frontend."""
+_Port = Annotated[int, msgspec.Meta(ge=1, le=0xFFFF)]
 
 
 class Rank(IntEnum):
@@ -102,7 +106,7 @@ class Frontend(NamedTuple):
     """False for a ClusterIP."""
     sources: tuple[IPv4Network | IPv6Network, ...] = ()
     """The networks from which clients may connect. If it is empty, every client may."""
-    obstacle: SkipReason | None = None
+    skip_reason: SkipReason | None = None
     """Why this frontend is left to kube-proxy, or None if the detour handles it."""
     policy_local: bool = False
     """Whether the traffic policy is ``Local``, so that a node uses only its own pods."""
@@ -260,6 +264,29 @@ def packed(address: str) -> bytes:
     return ip_address(address).packed if ":" in address else bytes(map(int, address.split(".")))
 
 
+class _Extras(Document):
+    """The rare fields of the header, which are an object at its end."""
+
+    egress: tuple[Egress, ...] = ()
+    inside: tuple[str, ...] = ()
+    current: bool = True
+
+
+class _FrontendLine(Document, rename={"skip_reason": "obstacle"}):
+    """A ``Frontend`` with its addresses as text."""
+
+    service: str
+    address: str
+    protocol: Literal[6, 17, 132]
+    port: _Port
+    endpoints: list[tuple[str, _Port, str, Rank]]
+    external: bool
+    sources: list[str]
+    skip_reason: SkipReason | None
+    policy_local: bool
+    has_affinity: bool
+
+
 def encode(view: View) -> bytes:
     """Return the content of the view file. Further encoded frontends can be appended to it."""
     fields: list[object] = [
@@ -270,8 +297,8 @@ def encode(view: View) -> bytes:
         [group if group.tcp_only else group[:2] for group in view.spread],
         *view.reset_after,
     ]
-    if view.egress or not view.is_current:  # An object at the end has the fields that are rare.
-        fields.append({"egress": view.egress, "inside": view.inside, "current": view.is_current})
+    if view.egress or not view.is_current:
+        fields.append(msgspec.structs.asdict(_Extras(view.egress, view.inside, view.is_current)))
     header = json.dumps(fields, separators=(",", ":")).encode()
     return b"".join([header, b"\n", *map(encode_frontend, view.frontends)])
 
@@ -284,7 +311,7 @@ def encode_frontend(frontend: Frontend) -> bytes:
         "sources": list(map(str, frontend.sources)),
         "endpoints": endpoints,
     }
-    return json.dumps(frontend._asdict() | as_text, separators=(",", ":")).encode() + b"\n"
+    return msgspec.json.encode(_FrontendLine(**frontend._asdict() | as_text)) + b"\n"
 
 
 def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> View:
@@ -296,18 +323,16 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
     cache = {} if known is None else known
     try:
         lines = io.BytesIO(data)
-        node, host_rows, addresses, problem, groups, *limits = json.loads(lines.readline())
-        named = limits.pop() if limits and isinstance(limits[-1], dict) else {}
-        hosts = tuple(Host(name, tuple(ips), ready) for name, ips, ready in host_rows)
+        node, hosts, addresses, problem, groups, *limits = json.loads(lines.readline())
+        extras = read(_Extras, limits.pop() if limits and isinstance(limits[-1], dict) else {})
         spread = tuple(
-            Spread(tuple(ips), tuple(map(sys.intern, nodes)), *map(tuple, rest))
-            for ips, nodes, *rest in groups
+            group._replace(nodes=tuple(map(sys.intern, group.nodes)))
+            for group in msgspec.convert(groups, list[Spread])
         )
         # The cache key is the hash, because the lines themselves would need much memory.
         # A collision is unlikely, since Python's hash has 64 bits and a random key.
         entries = [
-            (hash(line), cache.get(hash(line)) or _frontend_untrusted(json.loads(line)))
-            for line in lines
+            (hash(line), cache.get(hash(line)) or _frontend_untrusted(line)) for line in lines
         ]
         cache.clear()
         cache.update(entries)
@@ -315,47 +340,36 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
         reset_after = tuple((str(ip_address(text)), float(limit_s)) for text, limit_s in limits)
         return View(
             node,
-            hosts,
+            msgspec.convert(hosts, tuple[Host, ...]),
             frontends,
             tuple(addresses),
             problem,
             spread,
             reset_after=reset_after,
-            egress=tuple(map(Egress.decode_untrusted, named.get("egress", ()))),
-            inside=tuple(map(str, named.get("inside", ()))),
-            is_current=bool(named.get("current", True)),
+            egress=tuple(entry.checked() for entry in extras.egress),
+            inside=extras.inside,
+            is_current=extras.current,
         )
     except (TypeError, KeyError, OverflowError, RecursionError) as error:
         raise ValueError(str(error)) from error
 
 
-def _frontend_untrusted(fields: Any) -> Frontend:
-    address = ip_address(fields["address"])
+def _frontend_untrusted(text: bytes) -> Frontend:
+    line = msgspec.json.decode(text, type=_FrontendLine)
+    address = ip_address(line.address)
     same_family = type(address)
-    sources = tuple(map(ip_network, fields["sources"]))
-    mixes_families = any(source.version != address.version for source in sources)
-    if fields["protocol"] not in PROTOCOLS.values() or mixes_families:
-        raise ValueError(f"the protocol or the source ranges do not fit {address}")
+    sources = tuple(map(ip_network, line.sources))
+    if any(source.version != address.version for source in sources):
+        raise ValueError(f"the source ranges do not fit {address}")
     endpoints = tuple(
-        Endpoint(same_family(text).packed, _port_untrusted(port), sys.intern(host), Rank(rank))
-        for text, port, host, rank in fields["endpoints"]
+        Endpoint(same_family(pod).packed, _shared_port(port), sys.intern(host), rank)
+        for pod, port, host, rank in line.endpoints
     )
-    return Frontend(
-        service=str(fields["service"]),
-        address=address.packed,
-        protocol=int(fields["protocol"]),
-        port=_port_untrusted(fields["port"]),
-        endpoints=endpoints,
-        external=bool(fields["external"]),
-        sources=sources,
-        obstacle=SkipReason(fields["obstacle"]) if fields["obstacle"] else None,
-        policy_local=bool(fields["policy_local"]),
-        has_affinity=bool(fields["has_affinity"]),
-    )
+    parsed = {"address": address.packed, "sources": sources, "endpoints": endpoints}
+    return Frontend(**msgspec.structs.asdict(line) | parsed)
 
 
-@lru_cache(typed=True)  # Endpoints with the same port then share one int object.
-def _port_untrusted(port: object) -> int:
-    if not isinstance(port, int) or not 0 < port <= 0xFFFF:
-        raise ValueError(f"{port!r:.20} is not a port")
+@lru_cache
+def _shared_port(port: int) -> int:
+    """Return one int object for all endpoints with the same port, which saves memory."""
     return port

@@ -7,7 +7,11 @@ import json
 from enum import StrEnum
 from functools import lru_cache
 from ipaddress import ip_address, ip_network
-from typing import Any, NamedTuple
+from typing import NamedTuple
+
+import msgspec
+
+from carp_common.documents.schema import PARSE_ERRORS, Document
 
 GRANT_CONDITION = "kubecarp.io/EgressAccepted"
 """The condition of a Service whose message is its ``Grant``."""
@@ -92,6 +96,18 @@ class Block(NamedTuple):
         return f"{self.first}-{self.last}"
 
 
+class _GrantMessage(Document, omit_defaults=True):
+    """A ``Grant`` as JSON. Services store this message, so its format cannot change."""
+
+    destinations: tuple[str, ...]
+    ports: dict[str, str]
+    """The oldest block of each node."""
+    more_ports: dict[str, list[str]] = msgspec.field(default_factory=dict)
+    """The other blocks."""
+    draining: tuple[str, ...] = ()
+    inside: tuple[str, ...] = ()
+
+
 class Grant(NamedTuple):
     """The egress settings of a Service that the operator has accepted, and its blocks."""
 
@@ -102,42 +118,35 @@ class Grant(NamedTuple):
     """The addresses that nodes have besides their InternalIPs."""
 
     def encode(self) -> str:
-        """Return the message of the condition.
-
-        The oldest block of each node is in ``ports``, and the others are in ``morePorts``. Services
-        store this message, so its format cannot change.
-        """
+        """Return the message of the condition."""
         by_node: dict[str, list[str]] = {}
         for block in self.blocks:
             by_node.setdefault(block.node, []).append(block.ports)
-        fields = {
-            "destinations": self.destinations,
-            "ports": {node: ports[0] for node, ports in by_node.items()},
-        }
-        optional = {
-            "morePorts": {node: ports[1:] for node, ports in by_node.items() if ports[1:]},
-            "draining": sorted(block.ports for block in self.blocks if block.is_draining),
-            "inside": self.inside,
-        }
-        return json.dumps(fields | {name: value for name, value in optional.items() if value})
+        message = _GrantMessage(
+            destinations=self.destinations,
+            ports={node: ports[0] for node, ports in by_node.items()},
+            more_ports={node: ports[1:] for node, ports in by_node.items() if ports[1:]},
+            draining=tuple(sorted(block.ports for block in self.blocks if block.is_draining)),
+            inside=self.inside,
+        )
+        return json.dumps(msgspec.to_builtins(message))
 
     @classmethod
     def decode_untrusted(cls, message: str) -> "Grant | None":
         """Parse the message of the condition. Return None if it is empty or malformed."""
         try:
-            fields = json.loads(message)
-            draining = set(fields.get("draining", ()))
+            stored = msgspec.json.decode(message, type=_GrantMessage)
             blocks = []
-            for node, oldest in fields["ports"].items():
-                for text in (oldest, *fields.get("morePorts", {}).get(node, ())):
-                    first, last = text.split("-")
-                    blocks.append(_block_untrusted(node, first, last, text in draining))
+            for node, oldest in stored.ports.items():
+                for text in (oldest, *stored.more_ports.get(node, ())):
+                    first, last = map(int, text.split("-"))
+                    blocks.append(_checked(Block(node, first, last, text in stored.draining)))
             return cls(
-                tuple(str(ip_network(text)) for text in fields["destinations"]),
+                tuple(str(ip_network(text)) for text in stored.destinations),
                 tuple(blocks),
-                tuple(str(ip_address(text)) for text in fields.get("inside", ())),
+                tuple(str(ip_address(text)) for text in stored.inside),
             )
-        except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+        except PARSE_ERRORS:
             return None
 
 
@@ -162,25 +171,18 @@ class Egress(NamedTuple):
         """Whether the Service has an address in this family."""
         return self.address not in NO_ADDRESS
 
-    @classmethod
-    def decode_untrusted(cls, row: Any) -> "Egress":
-        """Parse the JSON form of the tuple. Raises ValueError or TypeError."""
-        service, text, blocks, pods, nodes, destinations, ports = row
-        address = ip_address(text)
-        return cls(
-            str(service),
-            str(address),
-            tuple(_block_untrusted(*block) for block in blocks),
-            tuple(str(type(address)(pod)) for pod in pods),
-            tuple(map(str, nodes)),
-            tuple(map(str, destinations)),
-            tuple(map(int, ports)),
+    def checked(self) -> "Egress":
+        """Return the entry with canonical addresses. Raises ValueError if a value is invalid."""
+        address = ip_address(self.address)
+        return self._replace(
+            address=str(address),
+            blocks=tuple(map(_checked, self.blocks)),
+            pods=tuple(str(type(address)(pod)) for pod in self.pods),
         )
 
 
-@lru_cache(4096)  # The detour parses all blocks again whenever a pod changes.
-def _block_untrusted(node: Any, first: Any, last: Any, is_draining: Any) -> Block:
-    block = Block(str(node), int(first), int(last), bool(is_draining))
+@lru_cache(4096)  # The detour parses all blocks again whenever a pod changes, and shares them.
+def _checked(block: Block) -> Block:
     if not 0 < block.first <= block.last <= 0xFFFF:
         raise ValueError("a block is not a range of ports")
     return block

@@ -8,17 +8,15 @@ import json
 from collections.abc import Iterable
 from ipaddress import ip_address
 
-from carp_common.documents.egress import Egress
-
 EGRESS_FILE = "egress.json"
 """It exists only while a node has a block of ports at some address."""
 EGRESS_TABLE = "kubecarp-egress"
 """The detour's table. It passes replies for its set ``addresses`` while ``lease`` is not empty."""
 
 
-def encode(entries: Iterable[Egress]) -> bytes:
+def encode(virtual_ips: Iterable[str]) -> bytes:
     """Return the content of the file, or nothing if it is not needed."""
-    addresses = sorted({entry.address for entry in entries if entry.blocks})
+    addresses = sorted(set(virtual_ips))
     return json.dumps({"addresses": addresses}).encode() if addresses else b""
 
 

@@ -97,6 +97,24 @@ class GroupSpec(Document):
     on_cordon: str = "HandOver"
 
 
+class ServiceRecord(Document, omit_defaults=True):
+    """One item of ``ServiceRecords``. ``carp_operator.services.records`` explains the fields."""
+
+    address: str
+    service: str
+    share: str = ""
+    kept_until: str = ""
+    ports: str = ""
+    role: str = ""
+
+
+class ServiceRecords(Document):
+    """The annotation in which a generated group lists the Services at its addresses."""
+
+    uid: str
+    services: tuple[ServiceRecord, ...]
+
+
 class MemberStatus(Document):
     """The state of one member, as its node reports it."""
 
@@ -191,7 +209,7 @@ class Outage(Document, kw_only=True):
 class GroupStatus(k8s.Status):
     """The observed state, as the nodes report it."""
 
-    observed_generation: Annotated[int, KEEP_EMPTY] = 0
+    observed_generation: int | None = None
     """The newest generation the operator has seen."""
     vhid: Annotated[int | None, between(1, 255)] = None
     """The VHID that the group uses. It stays reserved while no node can run the group."""

@@ -378,6 +378,13 @@ class DataObject(Object):
     data: Mapping[str, str] = {}
 
 
+class Discovery(Document):
+    """The API groups that the server has, or the resources of one group."""
+
+    groups: tuple[Reference, ...] = ()
+    resources: tuple[Reference, ...] = ()
+
+
 class LeaseSpec(Document):
     holder_identity: str = ""
     lease_duration_seconds: int = 0

@@ -31,6 +31,7 @@ It allows for four interfaces with all 255 VHIDs in use, which is more than one 
 """
 _FOR_EACH_GROUP = at_most(MAX_GROUPS_OF_A_NODE)
 _Vhid = Annotated[int, between(1, 255), about("A VHID.")]
+_KeyName = Annotated[str, at_most(63), about("The name of a key.")]
 
 
 class SealedKeys(Document):
@@ -46,6 +47,20 @@ class SealedKeys(Document):
 
 
 NO_KEYS = SealedKeys()
+
+
+class KeyReferences(Document):
+    """The fields in the authentication of an entry that name its keys."""
+
+    secret_name: str = ""
+    """The Secret in the operator's namespace that contains the group's keys."""
+    owner: Annotated[str | None, at_most(63)] = None
+    """The UID of the CarpGroup that owns the keys. If a group is deleted and created again, it gets
+    new keys under the old names."""
+    sign: Annotated[str | None, at_most(63)] = None
+    """The name of the key that signs adverts."""
+    accept: Annotated[tuple[_KeyName, ...], at_most(8)] = ()
+    """The names of further keys that are accepted during a key rotation."""
 
 
 class HandoverEntry(Document):

@@ -37,7 +37,7 @@ class UsedAddress(Document):
 class PoolStatus(k8s.Status):
     """The observed state of the pool."""
 
-    observed_generation: Annotated[int, KEEP_EMPTY] = 0
+    observed_generation: int | None = None
     """The newest generation the operator has seen."""
     total: Annotated[int, KEEP_EMPTY] = 0
     """The number of addresses in the pool."""

@@ -87,7 +87,7 @@ def _expected_pods(view: View) -> dict[bytes, str]:
     for frontend in view.frontends:
         # Missing rules have a message of their own.
         has_rules = len(frontend.address) not in view.draining_sizes
-        if not (frontend.external and has_rules) or frontend.obstacle is SkipReason.UNKNOWN_ZONE:
+        if not (frontend.external and has_rules) or frontend.skip_reason is SkipReason.UNKNOWN_ZONE:
             continue
         pods = [
             pod for pod in frontend.endpoints if pod.host == view.node or not frontend.policy_local

@@ -166,7 +166,7 @@ def test_egress_names_the_local_pods_and_everything_inside_the_cluster(site, tmp
     )
     assert view.inside == ("10.0.0.1", "10.0.0.2", "10.0.0.50", "10.0.0.60", "10.244.2.0/24")
     stored = tmp_path / egress_file.EGRESS_FILE
-    assert stored.read_bytes() == egress_file.encode(view.egress)
+    assert stored.read_bytes() == egress_file.encode(one.address for one in view.egress if one.blocks)
     site[SERVICES].bodies = None
     site.view()
     assert stored.exists(), "an agent that knows nothing yet leaves the file alone"
@@ -221,7 +221,7 @@ def hinted(kind, name, **fields):
 
 
 @pytest.mark.parametrize(
-    "local, remote, ranks, obstacle",
+    "local, remote, ranks, skip_reason",
     [
         (hinted("forNodes", "a"), hinted("forNodes", "b"), [Rank.SAME_NODE, Rank.READY], None),
         (hinted("forNodes", "a"), {}, [Rank.READY, Rank.READY], None),
@@ -231,17 +231,17 @@ def hinted(kind, name, **fields):
         ({"conditions": TERMINATING}, {"conditions": TERMINATING | {"serving": False}}, [Rank.TERMINATING], None),
     ],
 )
-def test_pods_are_ranked_as_by_kube_proxy(site, local, remote, ranks, obstacle):
+def test_pods_are_ranked_as_by_kube_proxy(site, local, remote, ranks, skip_reason):
     site.set_pods(endpoint(POD, "a", **local), endpoint(OTHER_POD, "b", **remote))
     (frontend,) = site.view().frontends
-    assert ([pod.rank for pod in frontend.endpoints], frontend.obstacle) == (ranks, obstacle)
+    assert ([pod.rank for pod in frontend.endpoints], frontend.skip_reason) == (ranks, skip_reason)
 
 
 def test_ports_match_by_name_and_protocol_and_invalid_ones_are_left_out(site):
     ports = [{}, {"port": 0}, {"port": 1}, {"port": 65535, "protocol": "SCTP"}, {"port": 65536}]
     site[SERVICES].bodies = [web(ports=ports)]
     site[SLICES].bodies = [endpoint_slice("web", endpoint(POD, "a"), port_name="")]
-    found = [(one.port, len(one.endpoints), one.obstacle) for one in site.view().frontends]
+    found = [(one.port, len(one.endpoints), one.skip_reason) for one in site.view().frontends]
     assert found == [(1, 1, None), (65535, 0, SkipReason.PROTOCOL)]
 
 
@@ -251,5 +251,5 @@ def test_a_service_beyond_a_limit_is_skipped_but_does_not_lack_pods(site, monkey
     monkeypatch.setattr(f"carp_agent.view.services.{limit}", needed if fits else needed - 1)
     ports = [{"name": "http", "port": 80}, {"port": 81}]
     site[SERVICES].bodies = [web(ports=ports, loadBalancerSourceRanges=["10.0.0.0/8"])]
-    assert [one.obstacle for one in site.view().frontends] == 2 * [None if fits else SkipReason.TOO_LARGE]
+    assert [one.skip_reason for one in site.view().frontends] == 2 * [None if fits else SkipReason.TOO_LARGE]
     assert site.news == []

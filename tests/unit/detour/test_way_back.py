@@ -44,7 +44,7 @@ SPREAD_FAULTS = {
     "draining master": ({"draining_sizes": (16,)}, "abc", "abc", "bc"),
     "lost pod": ({"ports": ports("bc")}, "bc", "abc", "bc"),
     "lost local pod": ({"ports": ports("bc", policy_local=True)}, "bc", "bc", "bc"),
-    "too many pods": ({"ports": ports("", policy_local=True, obstacle=SkipReason.TOO_LARGE)}, "a", "a", "a"),
+    "too many pods": ({"ports": ports("", policy_local=True, skip_reason=SkipReason.TOO_LARGE)}, "a", "a", "a"),
     "master without IPv6": ({"hosts": hosts(a=NODES["a"][:1])}, "abc", "abc", "a"),
     "swapped addresses": ({"hosts": hosts(b=NODES["c"], c=NODES["b"]), "ports": ports("b")}, "c", "abc", "c"),
     "smaller MTU": ({"node": {"has_smaller_mtu": True}}, "abc", "a", "abc"),

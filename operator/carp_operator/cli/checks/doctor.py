@@ -160,7 +160,7 @@ def _findings_of_status(session: Session) -> list[Finding]:
     try:
         snapshot = session.snapshot()
     except OperatorError as error:  # The other checks need fewer rights.
-        by_workload = evaluate_pods(cluster.obstacles())
+        by_workload = evaluate_pods(cluster.pod_problems())
         of_pods = [replace(one, word=name) for name, found in by_workload.items() for one in found]
         return [*of_pods, Finding(Level.NOTE, "status", f"not checked, because {error}")]
     return _evaluate(session, snapshot)

@@ -146,7 +146,7 @@ def _pod_remedy(snapshot: Snapshot, pod: NodePod | None) -> str:
     """Return the remedy for a node whose kubecarp pod does not work, as a message suffix."""
     if pod:
         return f"; `kubectl -n {pod.namespace} describe pod {pod.name}` says why"
-    if snapshot.agents and not snapshot.agents.wanted:
+    if snapshot.agents and not snapshot.agents.desired:
         return (
             f", because the DaemonSet {snapshot.agents.name} selects no node; "
             "correct its nodeSelector or its tolerations"

@@ -20,16 +20,13 @@ _NO_IMAGE = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidIm
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Workload:
-    """The operator's Deployment or the nodes' DaemonSet.
-
-    ``wanted``, ``made`` and ``ready`` count its desired, existing and ready pods.
-    """
+    """The operator's Deployment or the nodes' DaemonSet, with the numbers of its pods."""
 
     name: str
     namespace: str
     component: str
-    wanted: int
-    made: int
+    desired: int
+    existing: int
     ready: int
     version: str = ""
     reset_after: str = ""
@@ -38,14 +35,11 @@ class Workload:
 
 @dataclass(frozen=True, slots=True)
 class PodProblem:
-    """One reason why pods of a workload do not start.
-
-    ``word`` is a reason code, and ``sentence`` is the message for the user.
-    """
+    """One reason why pods of a workload do not start."""
 
     workload: Workload
-    word: str
-    sentence: str
+    code: str
+    message: str
 
 
 def read_workload(stored: k8s.Workload) -> Workload:
@@ -55,8 +49,8 @@ def read_workload(stored: k8s.Workload) -> Workload:
         name=stored.metadata.name,
         namespace=stored.metadata.namespace,
         component=_component(stored),
-        wanted=stored.spec.replicas or status.desired_number_scheduled,
-        made=status.replicas or status.current_number_scheduled,
+        desired=stored.spec.replicas or status.desired_number_scheduled,
+        existing=status.replicas or status.current_number_scheduled,
         ready=status.ready_replicas or status.number_ready,
         version=stored.metadata.labels.get("app.kubernetes.io/version", ""),
         reset_after=_option(stored.spec.template, "--reset-after="),
@@ -65,8 +59,10 @@ def read_workload(stored: k8s.Workload) -> Workload:
 
 def _option(pod: k8s.Pod, prefix: str) -> str:
     """Return the value of an option in the arguments of a pod's containers, or ""."""
-    arguments = (word for container in pod.spec.containers for word in container.args)
-    return next((word.removeprefix(prefix) for word in arguments if word.startswith(prefix)), "")
+    arguments = (argument for container in pod.spec.containers for argument in container.args)
+    return next(
+        (argument.removeprefix(prefix) for argument in arguments if argument.startswith(prefix)), ""
+    )
 
 
 def find_pod_problems(
@@ -79,7 +75,7 @@ def find_pod_problems(
     # A ReplicaSet creates the pods of a Deployment, and its name begins with the Deployment's.
     notes = [note for name, note in refusals if name.startswith(workload.name)]
     # An Event stays for an hour, so we report it only while pods are missing.
-    if notes and workload.made < workload.wanted:
+    if notes and workload.existing < workload.desired:
         yield PodProblem(workload, "FailedCreate", _explain_failed_create(workload, notes[-1]))
     own_pods = [pod for pod in pods if _component(pod) == workload.component]
     conditions = (condition for pod in own_pods for condition in pod.status.conditions)

@@ -60,7 +60,7 @@ def test_a_pod_is_named_after_twenty_seconds_and_no_longer_sought_once_it_is_the
     [
         {"draining_sizes": (4,)},
         {"web": WEB._replace(policy_local=True)},
-        {"web": WEB._replace(obstacle=SkipReason.UNKNOWN_ZONE)},
+        {"web": WEB._replace(skip_reason=SkipReason.UNKNOWN_ZONE)},
         {"web": WEB._replace(endpoints=(KNOWN._replace(rank=Rank.SAME_ZONE), NEW))},
         {"web": WEB._replace(endpoints=(NEW._replace(rank=Rank.TERMINATING),))},
     ],

@@ -231,7 +231,7 @@ def test_only_changed_lines_of_the_view_are_parsed_and_cached():
 
 @pytest.mark.parametrize(
     "good, bad, message",
-    [(b"8080", b"80800", "not a port"), (b"10.0.0.1", b"fd00::1", "fd00::1"), (b"sources", b"x", "sources")],
+    [(b"8080", b"80800", "<= 65535"), (b"10.0.0.1", b"fd00::1", "fd00::1"), (b"sources", b"x", "sources")],
 )
 def test_a_damaged_view_file_is_refused(good, bad, message):
     with pytest.raises(ValueError, match=message):

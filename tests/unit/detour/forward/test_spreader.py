@@ -252,8 +252,8 @@ def test_the_rules_for_own_pods_apply_only_to_assigned_packets_and_only_while_th
     "frontends, field, text",
     [
         ([frontend(protocol=SCTP)], "problem", "only SCTP ports"),
-        ([frontend("", policy_local=True, obstacle=SkipReason.TOO_LARGE)], "problem", "default/web has too many"),
-        ([frontend("", obstacle=SkipReason.TOO_LARGE)], "note", "because the Service has too many endpoints"),
+        ([frontend("", policy_local=True, skip_reason=SkipReason.TOO_LARGE)], "problem", "default/web has too many"),
+        ([frontend("", skip_reason=SkipReason.TOO_LARGE)], "note", "because the Service has too many endpoints"),
         ([frontend("ab"), frontend("bc", port=81)], "note", "pods on different nodes"),
         ([frontend(), frontend(service="default/twin")], "note", "pods on different nodes"),
         ([frontend(["a", ""])], "note", "runs on another host,"),

@@ -80,9 +80,9 @@ def test_pods_that_do_not_start_are_named_to_a_user_who_cannot_read_the_status(m
         raise OperatorError("you may not list carpnodes")
 
     workload = SimpleNamespace(name="kubecarp", ready=0)
-    problem = SimpleNamespace(workload=workload, word="ErrImagePull", sentence="its image is missing")
+    problem = SimpleNamespace(workload=workload, code="ErrImagePull", message="its image is missing")
     monkeypatch.setattr(Cluster, "carp_nodes", refuse)
-    monkeypatch.setattr(Cluster, "obstacles", lambda _cluster: [problem])
+    monkeypatch.setattr(Cluster, "pod_problems", lambda _cluster: [problem])
     _, out = doctor(monkeypatch, 0, web(), exit_code=1)
     assert out.startswith("kubecarp: its image is missing status (note): not checked")
 

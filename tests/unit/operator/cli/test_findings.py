@@ -307,9 +307,9 @@ def test_the_operator_is_silent_after_twenty_seconds_and_gone_after_ten():
 
 @pytest.mark.parametrize("ready, headline, level", [(0, "; pods of kubecarp do not start", "LOOK"), (1, "", "NOTE")])
 def test_pods_that_do_not_start_need_attention_if_none_is_ready(ready, headline, level):
-    workload = Workload(name="agent", namespace="carp", component="agent", wanted=3, made=3, ready=ready)
+    workload = Workload(name="agent", namespace="carp", component="agent", desired=3, existing=3, ready=ready)
     problems = tuple(PodProblem(workload, word, "why") for word in "AB")
-    status = evaluate(Snapshot(groups=(), nodes=None, obstacles=problems), NOW)
+    status = evaluate(Snapshot(groups=(), nodes=None, pod_problems=problems), NOW)
     assert lines(status) == [f"no CarpGroups{headline}", f"agent {level} A: why", f"agent {level} B: why"]
     assert status.hidden == {"nodes"}
 
