@@ -10,7 +10,7 @@ import pytest
 from carp_common.kernel.frames import GROUP_MAC_IPV4, PROTOCOL_CARP
 from carp_protocol.packets.header import checksum
 from carp_protocol.packets.strict import Extension
-from carp_sidecar.group.short_way import ShortWay
+from carp_sidecar.group.fast_path import ShortWay
 from lab.hosts.sidecar import group
 from lab.traffic.attacker import refitted
 from virtual import random_faults
