@@ -10,7 +10,7 @@ import pytest
 from carp_common.kernel.frames import GROUP_MAC_IPV4, PROTOCOL_CARP
 from carp_protocol.packets.header import checksum
 from carp_protocol.packets.strict import Extension
-from carp_sidecar.group.fast_path import ShortWay
+from carp_sidecar.group.fast_path import FastPath
 from lab.hosts.sidecar import group
 from lab.traffic.attacker import refitted
 from virtual import random_faults
@@ -41,10 +41,10 @@ def taken(monkeypatch):
             counts[method.__name__] += is_taken
             return is_taken
 
-        monkeypatch.setattr(ShortWay, method.__name__, call)
+        monkeypatch.setattr(FastPath, method.__name__, call)
 
-    count(ShortWay.advertise)
-    count(ShortWay.receive)
+    count(FastPath.advertise)
+    count(FastPath.receive)
     return counts
 
 

@@ -8,7 +8,7 @@ daemon hangs. A *foreign router* is a VRRP router or an unrelated CARP host with
 and so with its virtual MAC.
 
 runner             receives every input, and dispatches the election's effects to the other parts
-short_way          handles the adverts of a settled group without the other parts
+fast_path          handles the adverts of a settled group without the other parts
 breaker            keeps an unexpected exception from affecting other groups
 carriers           decides what the carrier of each interface means for the election
 desired            computes the desired state of the host, or why the group cannot run (no IO)

@@ -20,7 +20,7 @@ from carp_sidecar.group.state import GroupState
 from carp_sidecar.runtime.timers import TimerOwner, Urgency
 
 
-class ShortWay:
+class FastPath:
     """The fast path for the unchanged adverts of one group.
 
     A method that returns False has changed nothing, and the caller then takes the slow path.
