@@ -6,7 +6,7 @@ import pytest
 
 from carp_protocol.election.failure_detector import FailureDetector
 from carp_sidecar.clients.phases.master import Master
-from carp_sidecar.runtime.rush import LONGEST_RUSH_S, Rush
+from carp_sidecar.runtime.deferred_work import LONGEST_RUSH_S, Rush
 from lab.hosts.sidecar import VIP4, group
 from lab.sampling import in_ci
 from virtual.kernel import Mood
