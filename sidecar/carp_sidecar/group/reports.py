@@ -163,5 +163,5 @@ class EventReporter:
         }
         group.follow_up(group.breaker.around(group.services.report, config, change))
         # The event is deferred, but the client list must not wait for it.
-        if group.services.rush.is_on:
+        if group.services.deferred_work.is_on:
             self._review_client_list()

@@ -61,7 +61,7 @@ class GroupState:
         if self.config.hook or self.config.prepare or self.config.sync_group:
             self.services.idle_queue.call(function)
         else:
-            self.services.rush.afterwards(function)
+            self.services.deferred_work.afterwards(function)
 
     def log(self, level: int, sentence: str) -> None:
         """Log the message ``sentence`` with the name of the group."""

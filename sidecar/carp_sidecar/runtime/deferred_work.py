@@ -1,11 +1,11 @@
 """Defers low-priority work while many groups take over from a dead host.
 
 Invariant: work is deferred only while at least one takeover is in progress, and for at most
-``LONGEST_RUSH_S``. It is then queued in its original order, with duplicates removed.
+``MAX_DEFERRAL_S``. It is then queued in its original order, with duplicates removed.
 
 Logs, polls and repeated packets take processor time too. If the master of many groups dies, that
-work of the first groups would delay the addresses of the last ones. The period in which it is
-deferred is called a *rush*. Hooks and client lists are not deferred.
+work of the first groups would delay the addresses of the last ones. Hooks and client lists are not
+deferred.
 """
 
 import asyncio
@@ -16,10 +16,10 @@ _PROGRESS_TIMEOUT_S = 0.05
 
 So a group that fails, is removed, or waits for a better backup delays other work only briefly.
 """
-LONGEST_RUSH_S = 0.5
+MAX_DEFERRAL_S = 0.5
 
 
-class Rush:
+class DeferredWork:
     """Tracks the groups that are taking over, and defers low-priority work until they finish.
 
     The deferred functions are passed to the argument ``queue``, a scheduler for low-priority work.
@@ -49,7 +49,7 @@ class Rush:
         if self._groups:
             self._has_progress = True
         else:
-            self._arm_timeout(self._loop.time() + LONGEST_RUSH_S)
+            self._arm_timeout(self._loop.time() + MAX_DEFERRAL_S)
         self._groups.add(group)
 
     def leave(self, group: object) -> None:

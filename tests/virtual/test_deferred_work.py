@@ -6,7 +6,7 @@ import pytest
 
 from carp_protocol.election.failure_detector import FailureDetector
 from carp_sidecar.clients.phases.master import Master
-from carp_sidecar.runtime.deferred_work import LONGEST_RUSH_S, Rush
+from carp_sidecar.runtime.deferred_work import MAX_DEFERRAL_S, DeferredWork
 from lab.hosts.sidecar import VIP4, group
 from lab.sampling import in_ci
 from virtual.kernel import Mood
@@ -82,7 +82,7 @@ def test_only_the_first_repetition_of_an_announcement_waits_for_a_rush(world):
     a, b = start(world, [16])
     a.cut_power()
     world.until(lambda: announcements(world, b, EARLY)[1:])
-    b.loop.call(b.daemon._services.rush.join, "another group")
+    b.loop.call(b.daemon._services.deferred_work.join, "another group")
     world.run(0.2)
     first, *others = announcements(world, b, EARLY)
     assert [round(1000 * (at - first)) for at in others] == [7, 31]
@@ -141,22 +141,22 @@ def test_a_group_that_fails_or_is_removed_holds_the_others_up_for_a_moment_at_mo
 def test_a_rush_that_keeps_making_progress_ends_after_half_a_second(world):
     a, _ = start(world)
     began, ended = world.now, []
-    rush = Rush(a.loop, lambda function: function())
-    rush.join("first")
-    rush.afterwards(lambda: ended.append(world.now))
+    deferred_work = DeferredWork(a.loop, lambda function: function())
+    deferred_work.join("first")
+    deferred_work.afterwards(lambda: ended.append(world.now))
     while not ended:
-        rush.join(world.now)
+        deferred_work.join(world.now)
         world.run(0.01)
-    assert ended == [pytest.approx(began + LONGEST_RUSH_S)]
+    assert ended == [pytest.approx(began + MAX_DEFERRAL_S)]
 
 
 def test_a_rush_without_progress_ends_after_a_moment(world):
     (a,) = world.start_group(1)
     began, ended = world.now, []
-    rush = Rush(a.loop, lambda function: function())
-    rush.join("stuck")
-    rush.afterwards(lambda: ended.append(world.now))
-    world.run(LONGEST_RUSH_S)
+    deferred_work = DeferredWork(a.loop, lambda function: function())
+    deferred_work.join("stuck")
+    deferred_work.afterwards(lambda: ended.append(world.now))
+    world.run(MAX_DEFERRAL_S)
     assert ended == [pytest.approx(began + 0.05)]
 
 
@@ -165,7 +165,7 @@ def test_a_group_that_takes_over_in_a_handover_holds_up_no_other_work(world):
     b.kernel.mood = Mood.SILENT
     a.request("handover")
     world.until(lambda: b.daemon._runners["g1"].engine.state.holds_addresses)
-    assert not b.daemon._services.rush.is_on
+    assert not b.daemon._services.deferred_work.is_on
     b.kernel.mood = Mood.PROMPT
 
 
@@ -217,20 +217,20 @@ def test_a_pause_moves_no_more_groups_than_without_the_rush_and_loses_no_connect
     tmp_path, monkeypatch, pause_s, phase_s
 ):
     moved, have_survived = pause(tmp_path / "on", pause_s, phase_s)
-    monkeypatch.setattr(Rush, "join", lambda *_: None)
+    monkeypatch.setattr(DeferredWork, "join", lambda *_: None)
     monkeypatch.setattr(FailureDetector, "stop_probing", lambda _: None)
     assert moved <= pause(tmp_path / "off", pause_s, phase_s)[0]
     assert have_survived
 
 
-LONG_RUSH = (16, 64, 112, 160, 200, 238)
-"""With these advskews, the rush lasts for longer than a new master waits for its first clients."""
+LONG_DEFERRAL = (16, 64, 112, 160, 200, 238)
+"""With these advskews, the deferral lasts for longer than a new master waits for its first clients."""
 
 
 def test_a_backup_that_is_cut_off_with_a_neighbor_loses_no_connection_in_a_long_rush(tmp_path):
     with World(tmp_path, 1, has_client_list=True) as world:
         a, b = world.add_hosts(2)
-        for host, advskews in ((a, [0] * len(LONG_RUSH)), (b, LONG_RUSH)):
+        for host, advskews in ((a, [0] * len(LONG_DEFERRAL)), (b, LONG_DEFERRAL)):
             host.configure(group("g1", 1, addresses=[VIP4], advskew=advskews[0]), *groups(advskews)[1:])
         world.start_in_order(a, b)
         client = world.client()
@@ -257,7 +257,7 @@ def test_the_client_lists_follow_a_takeover_during_the_rush(tmp_path):
         a.cut_power()
         world.until(lambda: b.daemon._runners["g1"].engine.state.holds_addresses)
         world.run(0.01)
-        assert b.daemon._services.rush.is_on
-        assert c.daemon._services.rush.is_on
+        assert b.daemon._services.deferred_work.is_on
+        assert c.daemon._services.deferred_work.is_on
         assert isinstance(b.daemon._clients._groups["g1"]._phase, Master)
         assert c.daemon._clients._groups["g1"]._upstream.master == c.daemon._runners["g1"].engine.master.source
