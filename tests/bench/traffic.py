@@ -40,7 +40,7 @@ class Stream:
         self._rank = Rank(1, 0)
         self._sender, self._receiver = (StrictCodec(settings, Identity(number, 1), randbits) for number in (1, 2))
         self._header = AdvertHeader("00:00:5e:00:01:01", MASTER.source)
-        question = self._sender.receive_untrusted(self._receiver.question(Rank(1, 1), 0.0), BACKUP, 0.0)
+        question = self._sender.receive_untrusted(self._receiver.solicitation(Rank(1, 1), 0.0), BACKUP, 0.0)
         for answer in self._sender.reply(self._rank, question, 1.0, 0.0):
             assert self._receiver.receive_untrusted(answer, MASTER, 0.0).trust is Trust.FRESH
 

@@ -26,7 +26,7 @@ class Objection:
 
     def sign(self, now: float) -> bytes:
         """Return a solicitation that states the objection, or that withdraws it."""
-        return self._strict.question(self._rank, now)
+        return self._strict.solicitation(self._rank, now)
 
     def answer(self, data: bytes, origin: Origin, now: float) -> list[bytes]:
         """Return the replies to a packet. Raises BadPacket.

@@ -108,8 +108,8 @@ class SuccessorProgress:
     master_for_s: float | None
     answer: Kind
 
-    def is_for(self, question: Message) -> bool:
+    def is_for(self, request: Message) -> bool:
         """Return whether the master's request belongs to this handover."""
         return (
-            self.master_id == question.rank.sender_id and self.master_for_s == question.master_for_s
+            self.master_id == request.rank.sender_id and self.master_for_s == request.master_for_s
         )

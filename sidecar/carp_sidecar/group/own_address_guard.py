@@ -10,8 +10,8 @@ address. The protocol calls this an *objection*. The other members omit that add
 group's virtual IPs for as long as they receive the objection. This works only in the authentication
 mode ``Strict``.
 
-Two kinds of packets carry the objection: *solicitations*, which ask whether there is a master
-(``question`` in the code), and replies to the challenges of other members.
+Two kinds of packets carry the objection: *solicitations*, which ask whether there is a master,
+and replies to the challenges of other members.
 """
 
 import contextlib
@@ -61,7 +61,7 @@ class OwnAddressGuard:
         if own:
             with contextlib.suppress(CannotListen):
                 self._sender.join(own.advert_link, own.advert_link)
-                self._sender.encode_questions(own.advert_link)
+                self._sender.encode_solicitations(own.advert_link)
                 self.repeat()
 
     def close(self) -> None:
