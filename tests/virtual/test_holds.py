@@ -4,7 +4,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_protocol.election.hold import Turnout
+from carp_protocol.election.hold import Reachability
 from carp_sidecar.kernel.forwarded_connections import ForwardedConnections
 from lab.hosts.sidecar import VIP4, group
 from virtual.observe import logged, use_groups_of_operator
@@ -31,39 +31,41 @@ def run_without_resets(world, seconds, host):
 
 
 @pytest.fixture
-def turnout(monkeypatch):
+def reachability(monkeypatch):
     """The fields that the client list of the group reports."""
     fields = {}
-    monkeypatch.setattr(NoClients, "turnout", lambda _self, name: Turnout(**fields) if name == "web" else Turnout())
+    monkeypatch.setattr(
+        NoClients, "reachability", lambda _self, name: Reachability(**fields) if name == "web" else Reachability()
+    )
     return fields
 
 
-def test_the_hold_ends_early_when_the_former_master_has_given_up(world, turnout):
+def test_the_hold_ends_early_when_the_former_master_has_given_up(world, reachability):
     a, b = start(world, reset_after="1m")
     a.cut_power()
     run_without_resets(world, 2, b)
     assert logged(b, f"because {a.address} may return") == [("info", "web")]
     assert logged(b, "stops waiting") == []
-    turnout["has_given_up"] = True
+    reachability["has_given_up"] = True
     assert world.until(lambda: resets(b)) < 0.5
     world.run(1)
     assert logged(b, f"stops waiting for {a.address}") == [("info", "web")]
 
 
-def test_a_successor_without_clients_counts_the_absence_from_the_first_answer_of_another_host(world, turnout):
+def test_a_successor_without_clients_counts_the_absence_from_the_first_answer_of_another_host(world, reachability):
     a, b = start(world)
     world.client().is_sending = False
     a.cut_power()
     run_without_resets(world, 5, b)
-    turnout["contact_since"] = world.now - 1
+    reachability["contact_since"] = world.now - 1
     assert world.until(lambda: resets(b)) == pytest.approx(2.1, abs=0.01)
 
 
 @pytest.mark.parametrize("is_minority, master", [(True, "a"), (False, "b")])
-def test_a_minority_of_the_clients_does_not_keep_the_address_with_a_successor(world, turnout, is_minority, master):
+def test_a_minority_of_the_clients_does_not_keep_the_address_with_a_successor(world, reachability, is_minority, master):
     a, _ = start(world, advertisement_interval="1s")
     world.run(30)  # Until then, a backup that takes over gives way in any case.
-    turnout["is_minority"] = is_minority
+    reachability["is_minority"] = is_minority
     world.partition(a)
     world.run(10)
     world.partition()

@@ -35,7 +35,7 @@ longer than ``reset_after``, so that a former master that is back can answer one
 """
 
 
-class Turnout(NamedTuple):
+class Reachability(NamedTuple):
     """A new master's evidence on whether it is cut off, from probing clients and other hosts."""
 
     contact_since: float | None = None

@@ -8,7 +8,7 @@ clients: it sends each a TCP keep-alive, so that the client replies and learns o
 import asyncio
 from collections.abc import Collection, Sequence
 
-from carp_protocol.election.hold import Turnout
+from carp_protocol.election.hold import Reachability
 from carp_sidecar.clients.member import GATHER_S, Member
 from carp_sidecar.clients.phases.new_master import NewMaster
 from carp_sidecar.clients.phases.partition import RollCall
@@ -86,9 +86,9 @@ class Master:
         """Return whether this is an interim master, which has replaced ``host`` in a silence."""
         return self._has_replaced_silent_master and host == self.awaited_host
 
-    def turnout(self) -> Turnout:
+    def reachability(self) -> Reachability:
         """Return the evidence on whether this master is cut off from clients and other hosts."""
-        return self._roll_call.turnout()
+        return self._roll_call.reachability()
 
     def unsettled(self) -> list[bytes]:
         """Return the connections of earlier masters whose clients may still have to be woken."""

@@ -23,7 +23,7 @@ from collections import Counter
 from collections.abc import Sequence
 from itertools import count
 
-from carp_protocol.election.hold import CONTACT_S, MAX_HOLD_S, Turnout
+from carp_protocol.election.hold import CONTACT_S, MAX_HOLD_S, Reachability
 from carp_sidecar.clients.member import Member, pause
 from carp_sidecar.clients.table import Record, client_of, home_at
 from carp_sidecar.clients.tasks import in_batches
@@ -74,9 +74,9 @@ class RollCall:
             self._member.tasks.start(self._probe_clients())
             self._member.tasks.start(self._probe_hosts())
 
-    def turnout(self) -> Turnout:
+    def reachability(self) -> Reachability:
         """Return the evidence so far on whether this master is cut off, for the election."""
-        return Turnout(self._contact_since, self._is_minority, self._has_given_up)
+        return Reachability(self._contact_since, self._is_minority, self._has_given_up)
 
     def in_reach(self, clients: set[bytes]) -> set[bytes]:
         """Return those of these clients that are known to be on this side of any partition."""

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from carp_protocol.election.hold import Turnout
+from carp_protocol.election.hold import Reachability
 from carp_protocol.settings.config import Authentication
 from carp_sidecar.clients.group import NO_PASSWORD
 from carp_sidecar.clients.phases.new_master import NewMaster
@@ -638,7 +638,7 @@ async def test_all_clients_are_woken_as_soon_as_the_hold_ends(hold_s):
     a, b = await members()
     a.is_cut_off = True
     assert await take_over_with_hold(b, hold_s) == {V4, V6, POD}
-    assert not b.group.turnout().is_minority
+    assert not b.group.reachability().is_minority
 
 
 @on_virtual_clock
@@ -659,7 +659,7 @@ async def test_a_backup_that_is_cut_off_alone_tickles_no_client_after_its_hold()
     b.deaf = {V4, V6, POD}
     await take_over_with_hold(b, 60)
     await asyncio.sleep(200)
-    assert (b.tickles, b.group.turnout()) == ([], Turnout(None, is_minority=True))
+    assert (b.tickles, b.group.reachability()) == ([], Reachability(None, is_minority=True))
 
 
 @pytest.mark.parametrize("has_gateway", [False, True])
@@ -672,7 +672,7 @@ async def test_a_neighbor_does_not_speak_for_the_missing_clients_but_the_gateway
     b.has_gateway = has_gateway
     b.deaf = {V4, V6, POD}
     assert await take_over_with_hold(b) == ({V4, V6, POD, NEIGHBOR} if has_gateway else {NEIGHBOR})
-    assert b.group.turnout().is_minority != has_gateway
+    assert b.group.reachability().is_minority != has_gateway
     await asyncio.sleep(61)
     assert b.woken == {V4, V6, POD, NEIGHBOR}, "the others may have vanished long ago"
 
@@ -689,7 +689,7 @@ async def test_a_client_that_dies_with_the_master_neither_hides_the_others_nor_o
     a.is_cut_off = True
     assert await take_over_with_hold(b) == {V4, V6, POD}
     b.group.observe([(connection("192.0.2.204", port), NUMBERS) for port in range(new_connections)])
-    assert b.group.turnout().is_minority == is_minority
+    assert b.group.reachability().is_minority == is_minority
 
 
 @on_virtual_clock
@@ -699,12 +699,12 @@ async def test_a_predecessor_that_is_back_as_a_backup_ends_the_hold():
     b.role = b.role._replace(holds_until=600)
     b.take_over()
     await asyncio.sleep(10)
-    assert not b.group.turnout().has_given_up
+    assert not b.group.reachability().has_given_up
     again = Member(1, a._others)
     again.held = set()
     again.follow(b)
     await asyncio.sleep(1)
-    assert b.group.turnout().has_given_up
+    assert b.group.reachability().has_given_up
 
 
 @pytest.mark.parametrize("hangs, sockets", [(False, set()), (True, {V4, V6, LOCAL6})], ids=["finishes", "hangs"])

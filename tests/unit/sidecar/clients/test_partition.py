@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from carp_protocol.election.hold import Turnout
+from carp_protocol.election.hold import Reachability
 from carp_sidecar.clients.table import CLOSED
 from unit.sidecar.clients.fake_members import CONFIG, NUMBERS, POD, V4, V6, connection, members, on_virtual_clock
 
@@ -33,7 +33,7 @@ async def test_silent_clients_are_tickled_in_rounds_until_two_seconds_before_the
         (NUMBERS, True),
         (NUMBERS, False),
     ]
-    assert (b.tickled(POD), b.group.turnout().is_minority) == (1, True)
+    assert (b.tickled(POD), b.group.reachability().is_minority) == (1, True)
 
 
 @on_virtual_clock
@@ -61,7 +61,7 @@ async def test_the_rounds_end_when_half_of_the_connections_belong_to_clients_tha
     a.is_cut_off = True
     hold(b, 5, deaf=silent)
     await asyncio.sleep(1)
-    assert b.group.turnout().is_minority == is_minority
+    assert b.group.reachability().is_minority == is_minority
     assert [key for key, _, _ in b.tickles if key in silent] == [silent[-1]] * (1 + is_minority)
 
 
@@ -84,7 +84,7 @@ async def test_a_master_without_listed_clients_is_no_minority():
     await asyncio.sleep(1)
     b.is_cut_off = True
     hold(b, 3)
-    assert b.group.turnout() == Turnout()
+    assert b.group.reachability() == Reachability()
 
 
 @pytest.mark.parametrize("answer, is_minority", [("gateway", False), ("member", True), ("predecessor", True)])
@@ -94,7 +94,7 @@ async def test_contact_counts_from_the_first_question_that_was_answered(answer, 
     a.is_cut_off = b.is_cut_off = True
     hold(b, 30)
     await asyncio.sleep(5)
-    assert b.group.turnout() == Turnout(None, is_minority=True)
+    assert b.group.reachability() == Reachability(None, is_minority=True)
     began = now()
     b.has_gateway = answer == "gateway"
     b.is_cut_off = answer == "gateway"
@@ -102,7 +102,7 @@ async def test_contact_counts_from_the_first_question_that_was_answered(answer, 
     if answer == "member":
         c.follow(b)
     await asyncio.sleep(3)
-    assert b.group.turnout() == Turnout(pytest.approx(began, abs=0.56), is_minority)
+    assert b.group.reachability() == Reachability(pytest.approx(began, abs=0.56), is_minority)
 
 
 @on_virtual_clock
