@@ -15,7 +15,7 @@ master *wakes* it, which means making it send one:
 3. The list says on which host each connection depends. When that host has been gone for the time in
    the setting ``reset_after``, or has given the addresses up, the master sends the client a
    *tickle*, which looks like a keep-alive of the server (``waker``, ``tickles``). ``group``
-   describes the phases in which members find that out, and ``roll_call`` how a master makes sure
+   describes the phases in which members find that out, and ``partition`` how a master makes sure
    that it is not the host that is cut off.
 4. A former master closes the sockets that have lost their client (``leftovers``, ``sockets``).
    With the setting ``drain_for``, it finishes their connections first (``draining``).

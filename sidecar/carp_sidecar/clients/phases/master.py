@@ -11,7 +11,7 @@ from collections.abc import Collection, Sequence
 from carp_protocol.election.hold import Reachability
 from carp_sidecar.clients.member import GATHER_S, Member
 from carp_sidecar.clients.phases.new_master import NewMaster
-from carp_sidecar.clients.phases.partition import RollCall
+from carp_sidecar.clients.phases.partition import PartitionDetector
 from carp_sidecar.clients.phases.waker import Waker
 from carp_sidecar.clients.table import (
     AWAY,
@@ -40,21 +40,21 @@ class Master:
 
     def __init__(self, member: Member, upstream: Upstream) -> None:
         self._member = member
-        self._roll_call = RollCall(member, home_at(upstream.master))
-        self._waker = Waker(member, self._roll_call)
+        self._partition = PartitionDetector(member, home_at(upstream.master))
+        self._waker = Waker(member, self._partition)
         self._watched: set[bytes] = set()
         """The former masters that a task is monitoring, because connections depend on them."""
         self._ended: dict[bytes, bytes] = {}
         """The connections that ended at another master, for which this host may have sockets."""
         self.postponed: set[bytes] = set()
         """The virtual IPs at which ``wake`` has deferred the clients of the previous master."""
-        self._takeover: NewMaster | None = NewMaster(member, upstream, self._waker, self._roll_call)
+        self._takeover: NewMaster | None = NewMaster(member, upstream, self._waker, self._partition)
         self._has_replaced_silent_master = member.role().silent_since is not None
         self._left_for_good: bytes | None = None
         """The address of the previous master, if it has said that it does not plan to return."""
         member.audience.successor = None
         member.tasks.start(self._await_predecessor(self._takeover))
-        self._roll_call.start()
+        self._partition.start()
 
     def review(self) -> None:
         """Choose the backups that get a copy of the client list, and watch the former masters.
@@ -88,7 +88,7 @@ class Master:
 
     def reachability(self) -> Reachability:
         """Return the evidence on whether this master is cut off from clients and other hosts."""
-        return self._roll_call.reachability()
+        return self._partition.reachability()
 
     def unsettled(self) -> list[bytes]:
         """Return the connections of earlier masters whose clients may still have to be woken."""
@@ -98,7 +98,7 @@ class Master:
         """Update the list from the kernel's connection reports, and replicate the changes."""
         self._member.audience.publish(self._member.table.observe(records))
         self._waker.observe(records)
-        self._roll_call.observe(records)
+        self._partition.observe(records)
 
     async def wake(
         self, addresses: Collection[bytes], only: Collection[bytes] | None = None
@@ -109,7 +109,7 @@ class Master:
         clients are deferred while this host may be cut off, because the keep-alives would draw them
         here when the partition heals. With ``only``, just the clients with these keys are woken.
         """
-        await self._roll_call.wait_for_majority()
+        await self._partition.wait_for_majority()
         await self._waker.wait_until_sole_master()
         table = self._member.table
         if only is not None:
@@ -157,7 +157,7 @@ class Master:
                 subscriber.held.update(key for key, _ in message.records)
             case Kind.ALL_HELD:
                 if self.awaited_host == home_at(subscriber.peer):
-                    self._roll_call.note_given_up()
+                    self._partition.note_given_up()
                 member.tasks.start(
                     self._wake_lost_by_returning_member(home_at(subscriber.peer), subscriber.held)
                 )

@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import Sequence
 
 from carp_sidecar.clients.member import SERVING_INTERVAL_S, Member
-from carp_sidecar.clients.phases.partition import RollCall
+from carp_sidecar.clients.phases.partition import PartitionDetector
 from carp_sidecar.clients.phases.waker import Waker
 from carp_sidecar.clients.table import CLOSED, Record, client_of, home_at
 from carp_sidecar.clients.tasks import in_batches, select, take_turn
@@ -24,13 +24,17 @@ class NewMaster:
     """
 
     def __init__(
-        self, member: Member, upstream: Upstream, waker: Waker, roll_call: RollCall | None = None
+        self,
+        member: Member,
+        upstream: Upstream,
+        waker: Waker,
+        partition: PartitionDetector | None = None,
     ) -> None:
         self.predecessor = home_at(upstream.master)
         self._member = member
         self._upstream = upstream
         self._waker = waker
-        self._roll_call = roll_call or RollCall(member, self.predecessor)
+        self._partition = partition or PartitionDetector(member, self.predecessor)
         self._copied = member.table.inherited.copy()
         """The predecessor's list. A client stays in it when its packets pass through this host."""
         self._served_at = member.role().silent_since or member.now()
@@ -88,7 +92,7 @@ class NewMaster:
         if self._has_left.is_set():
             async for batch in in_batches(keys, MAX_RECORDS):
                 member.audience.set_home(batch, self.predecessor)
-        elif self._roll_call.counts_clients:
+        elif self._partition.counts_clients:
             member.tasks.start(self._wake_in_reach(keys))
         else:
             await self._waker.presume_lost(keys, self.predecessor)
@@ -101,12 +105,12 @@ class NewMaster:
         member = self._member
         postponed: list[bytes] = []
         async for batch in in_batches(keys, MAX_RECORDS):
-            clients = self._roll_call.in_reach(set(map(client_of, batch)))
+            clients = self._partition.in_reach(set(map(client_of, batch)))
             self._waker.give_up([key for key in batch if client_of(key) in clients])
             postponed += [key for key in batch if client_of(key) not in clients]
         if not postponed:
             return
-        await self._roll_call.wait_for_majority()
+        await self._partition.wait_for_majority()
         # A first contact begins the hold again, with the next advert. The tickles wait for it.
         await asyncio.sleep(2 * member.config.advertisement_interval_s)
         async for batch in in_batches(postponed, MAX_RECORDS):

@@ -40,7 +40,7 @@ A probe is repeated only if resets stay suppressed for at least that long.
 """
 
 
-class RollCall:
+class PartitionDetector:
     """Probes clients, the gateway and other members, to find out whether this master is cut off.
 
     One object exists for each time as master.

@@ -10,7 +10,7 @@ import math
 from collections.abc import Sequence
 
 from carp_sidecar.clients.member import Member, pause
-from carp_sidecar.clients.phases.partition import RollCall
+from carp_sidecar.clients.phases.partition import PartitionDetector
 from carp_sidecar.clients.table import CLOSED, MASTER, NOWHERE, Record, client_of, is_ipv4
 from carp_sidecar.clients.tasks import in_batches
 from carp_sidecar.clients.transport.stream import MAX_RECORDS
@@ -40,11 +40,11 @@ _LATE_ADVERT_S = 1.0
 class Waker:
     """Sends TCP keep-alives (tickles) to clients until they reply, during one time as master."""
 
-    def __init__(self, member: Member, roll_call: RollCall | None = None) -> None:
+    def __init__(self, member: Member, partition: PartitionDetector | None = None) -> None:
         self.lost: set[bytes] = set()
         """The connections that are known to be lost, and whose clients have yet to reply."""
         self._member = member
-        self._roll_call = roll_call or RollCall(member, NOWHERE)
+        self._partition = partition or PartitionDetector(member, NOWHERE)
         self._awaited: dict[bytes, object] = {}
         """For each tickled connection, the call of ``wake`` that repeats its tickle."""
         self._queue: list[bytes] = []
@@ -193,5 +193,5 @@ class Waker:
         await self.wake(keys)
 
     async def _wake_after_contact(self, keys: list[bytes], home: bytes) -> None:
-        await self._roll_call.wait_for_contact(home)
+        await self._partition.wait_for_contact(home)
         await self.wake(keys)

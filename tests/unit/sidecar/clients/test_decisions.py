@@ -9,7 +9,7 @@ from carp_protocol.election.hold import Reachability
 from carp_protocol.settings.config import Authentication
 from carp_sidecar.clients.group import NO_PASSWORD
 from carp_sidecar.clients.phases.new_master import NewMaster
-from carp_sidecar.clients.phases.partition import RollCall
+from carp_sidecar.clients.phases.partition import PartitionDetector
 from carp_sidecar.clients.phases.waker import Waker
 from carp_sidecar.clients.table import CLOSED, OUTGOING, UNKNOWN, home_at
 from carp_sidecar.clients.transport.stream import Kind, Message
@@ -752,7 +752,9 @@ async def test_a_host_that_was_cut_off_waits_for_the_next_advert_after_its_first
     master.is_cut_off = True
     member = host.group._member
     member.config = replace(member.config, advertisement_interval_s=interval_s)
-    waiting = asyncio.create_task(RollCall(member, home_at(master.address)).wait_for_contact(home_at(master.address)))
+    waiting = asyncio.create_task(
+        PartitionDetector(member, home_at(master.address)).wait_for_contact(home_at(master.address))
+    )
     await asyncio.sleep(10)
     host.has_gateway = True
     contact_at = member.now()
@@ -769,12 +771,12 @@ async def test_a_connection_that_closes_while_the_new_master_is_in_the_minority_
     upstream = Upstream(member, lambda _: None)
     upstream.master = master.address
     waker, has_majority = Waker(member), asyncio.Event()
-    roll_call = RollCall(member, home_at(master.address))
+    partition = PartitionDetector(member, home_at(master.address))
     host.role = host.role._replace(holds_until=None)
-    roll_call.wait_for_majority = has_majority.wait
+    partition.wait_for_majority = has_majority.wait
     given_up = []
     waker.give_up = given_up.extend
-    await NewMaster(member, upstream, waker, roll_call).run()
+    await NewMaster(member, upstream, waker, partition).run()
     await asyncio.sleep(1)
     member.table.inherit([(V4, CLOSED)])
     has_majority.set()
