@@ -43,6 +43,6 @@ class Guards:
         return tuple(guarded)
 
     def _find_neighbors(self, pods: Iterable[bytes]) -> None:
-        wanted = set(pods)
-        known = self._neighbors | find_neighbors(wanted) if wanted else {}
-        self._neighbors = {pod: known[pod] for pod in wanted & known.keys()}
+        sought = set(pods)
+        known = self._neighbors | find_neighbors(sought) if sought else {}
+        self._neighbors = {pod: known[pod] for pod in sought & known.keys()}

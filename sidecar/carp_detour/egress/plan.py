@@ -95,7 +95,7 @@ class PortReport(NamedTuple):
     """The usage of one Service's source ports on this node. ``EGRESS_REPORTS`` has the details."""
 
     used_percent: int = 0
-    wanted: int = 0
+    desired: int = 0
     empty: frozenset[Source] = frozenset()
 
 
@@ -290,7 +290,7 @@ def report(entry: Egress, plan: Plan, seen: Observations) -> EgressReport | None
         reason=str(reason),
         message=message,
         ports_used_percent=ports.used_percent,
-        ports_desired=ports.wanted,
+        ports_desired=ports.desired,
         empty_blocks=tuple(sorted(source.block.first for source in ports.empty & draining)),
         master=is_master,
         nodes=entry.nodes if is_master else (),

@@ -12,14 +12,14 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_detour.egress import connections
 from carp_detour.egress.connections import Count
 from carp_detour.egress.plan import PortReport, Source, Translation
-from carp_detour.egress.ports import Peak, Share, Shares, has_changed, percent_of, wanted_ports
+from carp_detour.egress.ports import Peak, Share, Shares, desired_ports, has_changed, percent_of
 
 _COUNT_S = 2.0
 _PAUSE_FACTOR = 25
 """The pause between two counts of conntrack, as a multiple of the CPU time of a count."""
 _HURRIED_PAUSE_FACTOR = 3
 """The shorter pause while a port range fills or empties. A stale count could let it overflow."""
-_KEEP_WANTED_S = 600.0
+_KEEP_DESIRED_S = 600.0
 """A node keeps asking for the ports of its last peak for this long, because peaks recur."""
 _KEEP_PERCENT_S = 10.0
 
@@ -27,7 +27,7 @@ _KEEP_PERCENT_S = 10.0
 @dataclass(slots=True)
 class _History:
     shares: Shares = field(default_factory=Shares)
-    wanted: Peak = field(default_factory=lambda: Peak(_KEEP_WANTED_S))
+    desired: Peak = field(default_factory=lambda: Peak(_KEEP_DESIRED_S))
     percent: Peak = field(default_factory=lambda: Peak(_KEEP_PERCENT_S))
 
 
@@ -86,8 +86,8 @@ class PortMeter:
         unused = translation.draining.difference(usable)
         return PortReport(
             used_percent=history.percent.update(percent_of(usable.values(), blocking), now),
-            wanted=history.wanted.update(
-                wanted_ports(taken.busiest(translation.ports.values())), now
+            desired=history.desired.update(
+                desired_ports(taken.busiest(translation.ports.values())), now
             ),
             empty=frozenset(source for source in unused if not taken.busiest([source.block])),
         )

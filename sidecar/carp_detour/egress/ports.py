@@ -110,11 +110,11 @@ class Peak:
         return self._value
 
 
-def wanted_ports(taken: int) -> int:
+def desired_ports(taken: int) -> int:
     """Return how many source ports to request while the busiest destination uses ``taken``."""
-    wanted = max(1, _HEADROOM * taken)
-    step = _STEP_PORTS if wanted > _STEP_PORTS else _SMALLEST_BLOCK
-    return math.ceil(wanted / step) * step
+    desired = max(1, _HEADROOM * taken)
+    step = _STEP_PORTS if desired > _STEP_PORTS else _SMALLEST_BLOCK
+    return math.ceil(desired / step) * step
 
 
 def has_changed(usable: Iterable[Ports], before: Usage, now: Usage) -> bool:

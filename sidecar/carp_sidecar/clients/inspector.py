@@ -48,7 +48,7 @@ class KernelInspector(Inspector):
         self._tasks = Tasks("the search for existing connections")
         self._running = asyncio.Lock()
         self._gateway_probes: dict[int, asyncio.Task[bool]] = {}
-        self._wanted: set[bytes] = set()
+        self._sought: set[bytes] = set()
         self._next: asyncio.Future[_ByAddress | None] | None = None
 
     def close(self) -> None:
@@ -71,7 +71,7 @@ class KernelInspector(Inspector):
             await self._loop.run_in_executor(self._thread, _outdate_cached_routes, ipv6, link)
 
     async def survey(self, addresses: Collection[bytes], /) -> list[Record] | None:
-        self._wanted.update(addresses)
+        self._sought.update(addresses)
         if self._next is None:
             self._next = self._loop.create_future()
             self._tasks.start(self._run(self._next))
@@ -83,8 +83,8 @@ class KernelInspector(Inspector):
     async def _run(self, result: asyncio.Future[_ByAddress | None]) -> None:
         async with self._running:
             await asyncio.sleep(GATHER_S)
-            addresses = self._wanted
-            self._wanted = set()
+            addresses = self._sought
+            self._sought = set()
             self._next = None
             found = None
             try:

@@ -136,8 +136,8 @@ class Parking:
                     for address in group.plan.addresses
                 ]
             )
-        if group.wanted:
-            services.fence.park(group.config.name, group.wanted.link.name)
+        if group.desired:
+            services.fence.park(group.config.name, group.desired.link.name)
         services.guardian.clear(group.config.name)
 
     # ---- in the next sidecar ---------------------------------------------------------------------

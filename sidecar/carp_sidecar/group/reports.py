@@ -147,7 +147,7 @@ class EventReporter:
         services.idle_queue.call(partial(services.master_heard, self._group.config.name, heard))
 
     def _interface_name(self) -> str | None:
-        desired = self._group.wanted
+        desired = self._group.desired
         return desired.link.name if desired else self._group.config.interface
 
     def _emit(self, event: str, **fields: Any) -> None:

@@ -24,7 +24,7 @@ _log = logging.getLogger(__package__)
 class GroupState:
     """The shared state of one group.
 
-    Only ``Placement``, which reconciles the host, assigns ``config``, ``wanted`` and ``plan``.
+    Only ``Placement``, which reconciles the host, assigns ``config``, ``desired`` and ``plan``.
     """
 
     services: HostServices
@@ -43,7 +43,7 @@ class GroupState:
     """
     config: GroupConfig
     """The configuration in effect, with the MAC that the daemon has chosen."""
-    wanted: DesiredState | None = None
+    desired: DesiredState | None = None
     """The desired state of the host. It is None while the group has no interface."""
     plan: AddressPlan | None = None
     """The encoded netlink requests for the addresses. It is None until the MAC is chosen."""

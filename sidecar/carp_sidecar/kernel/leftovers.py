@@ -47,15 +47,15 @@ class Leftovers:
 def find_leftovers(
     snapshot: Links,
     state_dir: str,
-    wanted: Iterable[tuple[GroupConfig, Link]],
+    desired: Iterable[tuple[GroupConfig, Link]],
     was_fenced: Callable[[str], bool] = lambda _: False,
     parked: Collection[bytes] = (),
 ) -> Leftovers:
     """Find the macvlans, addresses and routes that an earlier run of this sidecar has left.
 
-    ``wanted`` contains each configured group whose interface exists, with that interface. A macvlan
-    that suits one of these groups is kept, but down and without addresses, because the group starts
-    as BACKUP.
+    ``desired`` contains each configured group whose interface exists, with that interface. A
+    macvlan that suits one of these groups is kept, but down and without addresses, because the
+    group starts as BACKUP.
 
     An address on a shared interface does not show which sidecar added it. We remove the addresses
     of the configured groups, and those that are in the nftables rules of the earlier run
@@ -65,7 +65,7 @@ def find_leftovers(
     ``parked`` contains the removal requests of the parked addresses. These requests are omitted
     from the result, so that the addresses keep answering during the restart.
     """
-    groups = list(wanted)
+    groups = list(desired)
     our_owner = owner(state_dir)
     reusable = {
         (

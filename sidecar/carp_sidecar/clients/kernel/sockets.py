@@ -82,8 +82,8 @@ def find_sockets(
                 options = dict(netlink.attributes(response[_RESPONSE.size :])).get(
                     _SOCKET_OPTIONS, b"\0"
                 )
-                is_wanted = with_transparent or not options[0] & _TRANSPARENT
-                if is_wanted and len(handles) < MAX_CONNECTIONS:
+                is_sought = with_transparent or not options[0] & _TRANSPARENT
+                if is_sought and len(handles) < MAX_CONNECTIONS:
                     handles[ends + client_port + port] = handle
     return handles
 

@@ -8,7 +8,7 @@ from carp_common.documents.detour_view import Host, View, decode_untrusted, enco
 from carp_common.documents.egress import Block, Egress
 from carp_detour.egress.outdated import Flow, is_outdated
 from carp_detour.egress.plan import Observations, Ports, plan_egress, plan_families, report
-from carp_detour.egress.ports import Peak, Shares, Usage, has_changed, percent_of, wanted_ports
+from carp_detour.egress.ports import Peak, Shares, Usage, desired_ports, has_changed, percent_of
 from carp_detour.egress.probes import Answer, Way, missing_answers
 from carp_detour.egress.proofs import Proofs
 
@@ -160,7 +160,7 @@ def test_no_range_fills_up_while_a_node_grows_to_150_connections_a_second():
     shares, chance, tables = Shares(), random.Random(1), set()
     for second in range(300):
         usage = Usage([taken])
-        asked.append(wanted_ports(usage.busiest(ranges)))
+        asked.append(desired_ports(usage.busiest(ranges)))
         while spare and sum(one.size for one in ranges) < asked[second]:
             ranges.append(spare.pop(0))
         current = shares.update(ranges, usage)
@@ -173,7 +173,7 @@ def test_no_range_fills_up_while_a_node_grows_to_150_connections_a_second():
 
 def test_a_node_asks_for_twice_its_peak_until_that_is_old():
     peak = Peak(600)
-    asked = [peak.update(wanted_ports(taken), now) for now, taken in [(0, 0), (1, 4100), (600, 200), (601, 200)]]
+    asked = [peak.update(desired_ports(taken), now) for now, taken in [(0, 0), (1, 4100), (600, 200), (601, 200)]]
     assert asked == [256, 9216, 9216, 512]
 
 

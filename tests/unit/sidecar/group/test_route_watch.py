@@ -26,7 +26,7 @@ def test_a_route_that_a_hook_has_moved_to_another_interface_is_no_fault_when_it_
         now=lambda: 0.0,
         services=SimpleNamespace(loop=None),
         breaker=SimpleNamespace(around=lambda call: call),
-        wanted=SimpleNamespace(link=SimpleNamespace(name="eth0", running=True)),
+        desired=SimpleNamespace(link=SimpleNamespace(name="eth0", running=True)),
     )
     watch = route_watch.RouteWatch(group, lambda: None)
     watch.hooks_started(Poll())
