@@ -72,9 +72,9 @@ class BackgroundParts:
         self._inputs = View(""), HostSnapshot()
         self._job = BackgroundJob(name, self._update_parts)
 
-    def update(self, view: View, verdicts: HostSnapshot) -> None:
+    def update(self, view: View, snapshot: HostSnapshot) -> None:
         """Have the thread update each feature with this view of the cluster and its hosts."""
-        self._inputs = view, verdicts
+        self._inputs = view, snapshot
         self._job.request()
 
     def renew(self) -> None:

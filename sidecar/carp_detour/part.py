@@ -17,7 +17,7 @@ class Part(Protocol):
     ``RENEW_S``. The other parts are not affected.
     """
 
-    def update(self, view: View, verdicts: HostSnapshot) -> None:
+    def update(self, view: View, snapshot: HostSnapshot) -> None:
         """Apply a change of the cluster's Services and nodes (``view``) or of the hosts' states.
 
         If the view has not changed, it is the same object as in the last call.

@@ -32,7 +32,7 @@ class ConnectionCleaner:
         self._lost = []
         return lost
 
-    def update(self, view: View, verdicts: HostSnapshot) -> None:  # noqa: ARG002
+    def update(self, view: View, snapshot: HostSnapshot) -> None:  # noqa: ARG002
         """Do the same as ``renew``, because the plan has all inputs."""
         self.renew()
 

@@ -32,7 +32,7 @@ class ProxyLag:
         self._sought_since: dict[bytes, float] = {}
         self._overdue = frozenset[bytes]()
 
-    def update(self, view: View, verdicts: HostSnapshot) -> None:  # noqa: ARG002
+    def update(self, view: View, snapshot: HostSnapshot) -> None:  # noqa: ARG002
         """Note the pods that are new in the view."""
         if view is self._view:
             return

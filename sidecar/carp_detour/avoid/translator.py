@@ -61,10 +61,10 @@ class Translator:
         """Return the connections to rebooted hosts that were deleted since the last call."""
         return self.cleaner.take_lost()
 
-    def update(self, view: View, verdicts: HostSnapshot) -> None:
+    def update(self, view: View, snapshot: HostSnapshot) -> None:
         """Apply a new view or new states of the hosts."""
         self._view = view
-        self._snapshot = verdicts
+        self._snapshot = snapshot
         self.renew()
 
     def renew(self) -> None:

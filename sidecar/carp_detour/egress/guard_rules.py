@@ -115,8 +115,8 @@ def build(
         yield from _end_with(table, "refuse", [_IS_TCP + ip.RESET, ip.refuse(version)])
 
 
-def _end_with(table: nft.Table, chain: str, verdicts: Iterable[bytes]) -> Iterator[bytes]:
-    for rule in (ip.jump("translated"), ip.jump("accept-inside"), *verdicts):
+def _end_with(table: nft.Table, chain: str, snapshot: Iterable[bytes]) -> Iterator[bytes]:
+    for rule in (ip.jump("translated"), ip.jump("accept-inside"), *snapshot):
         yield table.rule(chain, rule)
 
 

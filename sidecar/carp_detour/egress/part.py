@@ -72,10 +72,10 @@ class EgressPart:
         self._problems: list[str] = []
         self._worker = Worker("egress", self._step)
 
-    def update(self, view: View, verdicts: HostSnapshot) -> None:
+    def update(self, view: View, snapshot: HostSnapshot) -> None:
         """Recompute the egress plan and wake the thread, if the view has changed for egress."""
-        living = (host for host in view.hosts if verdicts.status_of(host.name).is_responsive)
-        self._peers = verdicts.probes.in_ring & {one for host in living for one in host.addresses}
+        living = (host for host in view.hosts if snapshot.status_of(host.name).is_responsive)
+        self._peers = snapshot.probes.in_ring & {one for host in living for one in host.addresses}
         problem = "" if view.ends_egress else view.problem
         view = view._replace(frontends=()) if view.egress else View(view.node, problem=problem)
         if view == self._inputs[0]:

@@ -75,9 +75,9 @@ class Drainer:
         """The forwarding state that is in the kernel, for each family. Any thread may read this."""
         return [ring for table in self._tables.values() if (ring := table.ring)]
 
-    def update(self, view: View, verdicts: HostSnapshot) -> None:
+    def update(self, view: View, snapshot: HostSnapshot) -> None:
         """Pass a new view or new states of the hosts to the thread, starting it if necessary."""
-        self._inputs = view, verdicts
+        self._inputs = view, snapshot
         is_first = not self._worker.has_started
         self._worker.wake()
         if is_first:

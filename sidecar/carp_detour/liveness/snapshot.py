@@ -138,10 +138,7 @@ class ProbeResults(NamedTuple):
 
 
 class HostSnapshot(NamedTuple):
-    """What this node knows about all other hosts at one moment.
-
-    Some public functions call a parameter of this type ``verdicts``.
-    """
+    """What this node knows about all other hosts at one moment."""
 
     hosts: Mapping[str, HostStatus] = MappingProxyType({})
     """By host name. This node is not among them."""

@@ -55,7 +55,7 @@ class Resetter:
         self._rounds: list[tuple[float, list[conntrack.Connection]]] = []
         """The connections to rebooted hosts, with each time at which their clients are tickled."""
 
-    def update(self, view: View, verdicts: HostSnapshot) -> None:  # noqa: ARG002
+    def update(self, view: View, snapshot: HostSnapshot) -> None:  # noqa: ARG002
         """Watch the Service addresses of the view.
 
         The dead pods come from the translator's plan.

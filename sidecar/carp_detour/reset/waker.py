@@ -49,9 +49,9 @@ class Waker:
         self._report_until = 0.0
         self._worker = Worker("waker", self._step)
 
-    def update(self, view: View, verdicts: HostSnapshot) -> None:
+    def update(self, view: View, snapshot: HostSnapshot) -> None:
         """Pass a new view or new states of the hosts to the thread, starting it if necessary."""
-        self._inputs = view, verdicts
+        self._inputs = view, snapshot
         self._worker.wake()
 
     def renew(self) -> None:
