@@ -161,8 +161,8 @@ class HostProber:
 
     def _receive(self, now: float) -> None:
         for probe, is_acknowledged, claims in self._pings.replies_untrusted():
-            self._tracker.receive(probe, is_answered=is_acknowledged, claims=claims)
-            if probe.word == RING_PROBE:
+            self._tracker.receive(probe, is_acknowledged=is_acknowledged, claims=claims)
+            if probe.kind == RING_PROBE:
                 self._monitor.receive_echo(probe.address, now, has_rules=is_acknowledged)
         for address in self._neighbors.answers_untrusted():
             self._monitor.receive_neighbor_answer(address, now)

@@ -127,7 +127,7 @@ class ProbeResults(NamedTuple):
     unheard: frozenset[str] = frozenset()
     """The second addresses of hosts in the ring, while their first probe has no result."""
 
-    def trials(self, source: str) -> PathResults:
+    def path_results(self, source: str) -> PathResults:
         """Return the results of the path probes that were sent from this node's address ``source``.
 
         An empty ``source`` stands for the InternalIP, as in ``View.sources``.
