@@ -8,7 +8,7 @@ checked at all times, and a backup knows before a failover that it could not ser
 A finding has one of three severities:
 
 - ``NoInterface``: the group cannot run here. It hands over and waits.
-- An error, in ``DesiredState.obstacles``: clients would not reach some of the addresses here. The
+- An error, in ``DesiredState.errors``: clients would not reach some of the addresses here. The
   member is demoted, but it stays in the election, because all hosts may have the same error, and
   some working addresses are better than none. If some clients would still be served, the member's
   fitness is ``LIMITED``, which ranks above a member whose service is down.
@@ -116,7 +116,7 @@ class DesiredState:
     """Whether neighbor advertisements for the IPv6 addresses have the router flag."""
     demotion: int | None
     """The demotion for the errors. None means that this member must not be master."""
-    obstacles: tuple[str, ...]
+    errors: tuple[str, ...]
     """The errors: messages that say why clients would not reach this host."""
     notes: tuple[str, ...]
     """The warnings: messages that do not affect the election."""
@@ -129,7 +129,7 @@ class DesiredState:
 
     They have a higher index, and had ``network`` at the same time as ``link``.
     """
-    mac_obstacle: str = ""
+    virtual_mac_error: str = ""
     """Why clients could not reach a virtual MAC here, or "" if they could.
 
     It is computed whichever MAC is in use.
@@ -142,14 +142,14 @@ class DesiredState:
     @property
     def fitness(self) -> Fitness:
         """How well this host could serve as master."""
-        if not self.obstacles:
+        if not self.errors:
             return Fitness.ABLE
         return Fitness.LIMITED if self.serves_some else Fitness.UNREACHABLE
 
     @property
     def warnings(self) -> tuple[str, ...]:
         """All errors and warnings, for the log and the status."""
-        return *self.obstacles, *self.notes
+        return *self.errors, *self.notes
 
     @property
     def place(self) -> tuple[int | None, ...]:
@@ -266,12 +266,12 @@ def _desired_on(
         needs_route=needs_route,
         is_router=6 in families and bool(host.sysctls[f"ipv6/conf/{link.name}/forwarding"]),
         demotion=_demotion(config, host, errors),
-        obstacles=tuple(error.message for error in errors),
+        errors=tuple(error.message for error in errors),
         notes=tuple(warnings),
         subnets=subnets,
         lost_subnet=lost,
         spares=_spares(config, links, link, former),
-        mac_obstacle=next(virtual_mac_errors, ""),
+        virtual_mac_error=next(virtual_mac_errors, ""),
         copies=tuple(sorted(virtual & on_link)),
         serves_some=not blocked_families.issuperset(families),
     )

@@ -66,7 +66,7 @@ def test_a_group_stays_where_a_start_would_not_put_it_and_says_so(choice, items)
 )
 def test_only_a_setting_that_keeps_clients_away_demotes_the_member(path, value, virtual_mac, is_error):
     desired = evaluate(group(virtual_mac=virtual_mac), ETH0, macvlan(), OWN, sysctls={path: value})
-    assert (bool(desired.obstacles), desired.demotion > 0) == (is_error, is_error)
+    assert (bool(desired.errors), desired.demotion > 0) == (is_error, is_error)
 
 
 @pytest.mark.parametrize("fields", [{}, {"hook": ("/usr/local/bin/add-route",)}, {"sync_group": "gateway"}])
@@ -130,7 +130,7 @@ def test_a_lost_subnet_is_an_error_unless_the_group_brings_all_routes(fields, ow
     )
     config = replace(group("10.0.0.9"), **fields)
     assert desired_state(config, host).fitness.is_unable is is_lost
-    assert not desired_state(config, host._replace(lacks_route=False)).obstacles
+    assert not desired_state(config, host._replace(lacks_route=False)).errors
 
 
 @pytest.mark.parametrize(
@@ -178,7 +178,7 @@ def test_a_group_leaves_wifi_without_a_carrier_for_the_cable():
 def test_a_port_of_open_vswitch_is_an_error_and_its_bridge_may_answer():
     bridge = [link(3, "br-ex", kind="openvswitch"), address("10.0.0.1/24", 3)]
     desired = evaluate(group(virtual_mac=False), replace(ETH0, is_switch_port=True), *bridge)
-    assert "eth0 is a port of Open vSwitch" in desired.obstacles[0]
+    assert "eth0 is a port of Open vSwitch" in desired.errors[0]
     assert desired.silent == ()
 
 

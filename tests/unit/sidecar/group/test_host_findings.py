@@ -37,7 +37,7 @@ def has_only(messages, *parts):
 
 def test_a_healthy_host_has_no_finding():
     desired = evaluate(config(V4, V6), ETH0, OWN, OWN6, address("fe80::1/64"))
-    assert (desired.warnings, desired.demotion, desired.fitness, desired.mac_obstacle) == ((), 0, Fitness.ABLE, "")
+    assert (desired.warnings, desired.demotion, desired.fitness, desired.virtual_mac_error) == ((), 0, Fitness.ABLE, "")
     assert (desired.sources, desired.network, desired.subnets) == (("10.0.0.1", "fe80::1"), SUBNET, (SUBNET, SUBNET6))
     assert (desired.needs_route, desired.is_router, desired.copies, desired.spares) == (False, False, (), set())
 
@@ -89,17 +89,17 @@ def test_proxy_arp_is_named_as_sysctl_takes_it(vip, name, named):
 )
 def test_an_arp_setting_is_named_with_the_remedies_that_work(mac, path, value, own_mac_helps):
     sysctls = {f"ipv4/conf/{path}": value}
-    (error,) = evaluate(config(mac=mac), ETH0, OWN, sysctls=sysctls).obstacles
+    (error,) = evaluate(config(mac=mac), ETH0, OWN, sysctls=sysctls).errors
     assert error.startswith(f"net.ipv4.conf.{path.replace('/', '.')} is {value}, ")
     assert (": set it to 0" in error, 'mac_address = "Interface"' in error) == (True, own_mac_helps)
-    assert evaluate(config(V6, mac=mac), ETH0, OWN6, sysctls=sysctls).obstacles == ()
+    assert evaluate(config(V6, mac=mac), ETH0, OWN6, sysctls=sysctls).errors == ()
 
 
 @pytest.mark.parametrize("fields", [{"subnets": (ip_interface(f"{V4}/24"),)}, {"network": NETWORK}])
 @pytest.mark.parametrize("own, is_error", [([OWN], True), ([], False)])
 def test_arp_filter_is_harmless_if_the_route_to_the_clients_uses_the_macvlan(fields, own, is_error):
     desired = evaluate(config(mac=MacAddress.VIRTUAL, **fields), ETH0, *own, sysctls={"ipv4/conf/all/arp_filter": 1})
-    assert (bool(desired.obstacles), bool(desired.mac_obstacle)) == (is_error, is_error)
+    assert (bool(desired.errors), bool(desired.virtual_mac_error)) == (is_error, is_error)
 
 
 @pytest.mark.parametrize(
@@ -108,8 +108,8 @@ def test_arp_filter_is_harmless_if_the_route_to_the_clients_uses_the_macvlan(fie
 )
 def test_a_device_without_ipv6_is_an_error_unless_all_sysctls_are_hidden(disabled, forwarding, parts):
     sysctls = {"ipv6/conf/eth0/disable_ipv6": disabled, "ipv4/conf/eth0/forwarding": forwarding}
-    assert has_only(evaluate(config(V6), ETH0, OWN6, sysctls=sysctls).obstacles, *parts)
-    assert evaluate(config(V4), ETH0, OWN, sysctls=sysctls).obstacles == ()
+    assert has_only(evaluate(config(V6), ETH0, OWN6, sysctls=sysctls).errors, *parts)
+    assert evaluate(config(V4), ETH0, OWN, sysctls=sysctls).errors == ()
 
 
 def test_addresses_of_other_programs_on_the_macvlan_are_listed():
@@ -123,7 +123,7 @@ def test_addresses_of_other_programs_on_the_macvlan_are_listed():
 )
 def test_the_device_of_another_program_with_the_virtual_mac_is_an_error(name, is_up, is_error):
     desired = evaluate(config(mac=MacAddress.VIRTUAL), ETH0, OWN, macvlan(name, alias="", up=is_up))
-    assert has_only(desired.obstacles, *[f"{name} on this host has the virtual MAC"] * is_error)
+    assert has_only(desired.errors, *[f"{name} on this host has the virtual MAC"] * is_error)
     assert desired.fitness is (Fitness.UNREACHABLE if is_error else Fitness.ABLE)
 
 
@@ -139,7 +139,7 @@ def test_the_device_of_another_program_with_the_virtual_mac_is_an_error(name, is
 )
 def test_a_missing_route_is_explained_by_what_the_interface_lacks(addresses, own, remembered, part):
     desired = evaluate(config(*addresses), ETH0, *own, lacks_route=True, last_subnets=("eth0", remembered))
-    assert (has_only(desired.obstacles, *filter(None, [part])), desired.needs_route) == (True, bool(part))
+    assert (has_only(desired.errors, *filter(None, [part])), desired.needs_route) == (True, bool(part))
 
 
 @pytest.mark.parametrize(
@@ -157,12 +157,12 @@ def test_an_interface_without_an_address_needs_no_route_if_the_group_may_bring_o
 
 def test_the_main_table_says_nothing_about_an_interface_in_a_vrf():
     desired = evaluate(config(), replace(ETH0, vrf=9), link(9, "blue", kind="vrf"), lacks_route=True)
-    assert (desired.obstacles, desired.place) == ((), (2, 9, 2, 9))
+    assert (desired.errors, desired.place) == ((), (2, 9, 2, 9))
 
 
 @pytest.mark.parametrize("vip, parts", [(V4, ["lost its default route", ": add it again"]), (V6, [])])
 def test_a_lost_default_route_concerns_ipv4(vip, parts):
-    assert has_only(evaluate(config(vip), ETH0, OWN, OWN6, has_lost_default_route=True).obstacles, *parts)
+    assert has_only(evaluate(config(vip), ETH0, OWN, OWN6, has_lost_default_route=True).errors, *parts)
 
 
 @pytest.mark.parametrize(
@@ -244,9 +244,7 @@ def test_a_tunnel_may_carry_the_unicast_adverts_of_a_group_with_a_virtual_mac():
 
 def test_arp_settings_do_not_concern_a_tunnel():
     settings = config(interface="wg0", peers=UNICAST)
-    assert (
-        evaluate(settings, TUNNEL, address("10.0.0.1/24", 3), sysctls={"ipv4/conf/all/arp_ignore": 8}).obstacles == ()
-    )
+    assert evaluate(settings, TUNNEL, address("10.0.0.1/24", 3), sysctls={"ipv4/conf/all/arp_ignore": 8}).errors == ()
 
 
 def test_the_own_address_of_a_host_is_returned_with_the_interface_on_which_to_object():
