@@ -48,13 +48,13 @@ class Text:
     """The type of a string.
 
     Kubernetes always enforces the lengths and the pattern. In a file they are enforced only if
-    ``complaint`` is set.
+    ``pattern_error`` is set.
     """
 
     longest: int = 253
     """The maximum number of characters."""
     pattern: str = ""
-    complaint: str = ""
+    pattern_error: str = ""
     """The error message for an invalid value in a file. It is appended to the value."""
     shortest: int = 0
 
@@ -97,9 +97,9 @@ class Table:
         """Return whether a document has to contain the setting."""
         return self.default(setting) is MISSING and not setting.part_of
 
-    def within(self, reach: Scope) -> "list[Setting]":
-        """Return the settings that can be written in the scope ``reach``."""
-        return [setting for setting in self.settings if setting.reach >= reach]
+    def within(self, scope: Scope) -> "list[Setting]":
+        """Return the settings that can be written in the scope ``scope``."""
+        return [setting for setting in self.settings if setting.scope >= scope]
 
 
 Kind = Flag | Duration | Number | Text | Choice | ListOf | Table
@@ -151,7 +151,7 @@ class Setting:
 
     The manual for hosts shows its first sentence, and ``kubectl explain`` all of it.
     """
-    reach: Scope = Scope.CARP_GROUP
+    scope: Scope = Scope.CARP_GROUP
     """The widest scope in which the setting can be written."""
     _: KW_ONLY
     left_out: str = ""

@@ -334,8 +334,8 @@ def _read_text(fields: Fields, key: str, kind: Text, default: str | None) -> str
     text = fields.text(key, default or "")
     if not text and not default:
         return default
-    if kind.complaint and not (len(text) <= kind.longest and re.fullmatch(kind.pattern, text)):
-        fields.problem(key, f"{text!r} {kind.complaint}")
+    if kind.pattern_error and not (len(text) <= kind.longest and re.fullmatch(kind.pattern, text)):
+        fields.problem(key, f"{text!r} {kind.pattern_error}")
     return text
 
 

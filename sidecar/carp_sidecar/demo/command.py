@@ -113,8 +113,8 @@ def play(stage: Stage, interrupts: Interrupts) -> None:
         if interrupts.number:
             return  # Ctrl-C also kills the step's commands, which is not a failure of the step.
         story.outcomes.append(outcome)
-        if outcome.remark:
-            story.tell(DEMO_SOURCE, f"step {number} failed: {outcome.remark}")
+        if outcome.error:
+            story.tell(DEMO_SOURCE, f"step {number} failed: {outcome.error}")
             return
         outage = "no probe lost"
         if outcome.lost:
@@ -136,7 +136,7 @@ def table(story: Story, *, colour: bool) -> list[str]:
         if number <= len(story.outcomes):
             outcome = story.outcomes[number - 1]
             result = "FAILED"
-            if not outcome.remark:
+            if not outcome.error:
                 result = "slow" if outcome.outage_ms > scene.goal_ms else "ok"
                 measurements = f"{outcome.outage_ms:4.0f} ms", f"{outcome.lost:4}"
         rows.append(
@@ -155,7 +155,7 @@ def table(story: Story, *, colour: bool) -> list[str]:
 def closing(story: Story, *, colour: bool) -> list[str]:
     """Return the summary that is printed at the end of the demo."""
     lines = [*table(story, colour=colour), ""]
-    if error := story.outcomes[-1].remark:
+    if error := story.outcomes[-1].error:
         events = [
             f"  {event.at_s:5.1f} s  {event.who:<6}  {event.what}"
             for event in story.events[-EVENTS_SHOWN:]
@@ -223,4 +223,4 @@ def demo(*, simulate: bool) -> int:
         )
         return 128 + interrupts.number
     sys.stdout.write("\n".join(closing(stage.story, colour=wants_colour(sys.stdout))) + "\n")
-    return 1 if any(outcome.remark for outcome in stage.story.outcomes) else 0
+    return 1 if any(outcome.error for outcome in stage.story.outcomes) else 0

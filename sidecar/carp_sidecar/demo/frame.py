@@ -3,7 +3,7 @@
 The input is a ``Story``, and the output is lines of styled text. This module does no IO.
 
 In a ``Story``, ``strip`` is the timeline of the pings, and ``answering`` is the host that currently
-replies. A host's ``trouble`` is the fault that the demo has injected.
+replies. A host's ``fault`` is the fault that the demo has injected.
 """
 
 from collections.abc import Iterator
@@ -91,7 +91,7 @@ def _hosts(story: Story) -> Iterator[Line]:
         ]
         if host.name == story.answering:
             line.append((f"replies for {story.target}   ", "bold"))
-        yield [*line, (host.trouble, "warn")]
+        yield [*line, (host.fault, "warn")]
 
 
 def _client(story: Story, columns: int) -> Iterator[Line]:
@@ -110,12 +110,12 @@ def _steps(story: Story) -> Iterator[Line]:
     for number, title in enumerate(story.titles, 1):
         if number <= len(story.outcomes):
             outcome = story.outcomes[number - 1]
-            symbol: Span = ("✕", "bad") if outcome.remark else ("✓", "good")
+            symbol: Span = ("✕", "bad") if outcome.error else ("✓", "good")
             yield [
                 (f"{number} ", "dim"),
                 symbol,
                 (f" {title:<54}", ""),
-                (_outage_text(outcome), "bad" if outcome.remark else "bold"),
+                (_outage_text(outcome), "bad" if outcome.error else "bold"),
             ]
         elif number == story.step:
             yield [
@@ -128,7 +128,7 @@ def _steps(story: Story) -> Iterator[Line]:
 
 
 def _outage_text(outcome: Outcome) -> str:
-    if outcome.remark:
+    if outcome.error:
         return "           failed"
     return f"{outcome.outage_ms:6.0f} ms outage" if outcome.lost else "    no probe lost"
 

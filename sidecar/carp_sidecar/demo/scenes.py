@@ -125,9 +125,9 @@ class Stage(ABC):
         masters = {host.name for host in self.story.hosts.values() if host.state == "MASTER"}
         return masters == set(names) and self.story.answering == names[-1]
 
-    def hurt(self, name: str, trouble: str, event: str) -> None:
-        """Record an event, and label the host with the fault ``trouble``, which may be empty."""
-        self.story.hosts[name].trouble = trouble
+    def hurt(self, name: str, fault: str, event: str) -> None:
+        """Record an event, and label the host with the fault ``fault``, which may be empty."""
+        self.story.hosts[name].fault = fault
         self.story.tell(name, event)
 
     def start(self, *names: str) -> None:

@@ -29,7 +29,7 @@ class HostStatus:
     address: str
     state: str = ""
     """The CARP state that its daemon reports. Empty while the daemon is not running."""
-    trouble: str = ""
+    fault: str = ""
     """The fault that the demo has injected, such as "no power". Empty if there is none."""
 
 
@@ -48,7 +48,7 @@ class Outcome:
 
     outage_ms: float
     lost: int
-    remark: str = ""
+    error: str = ""
     """The error message if the step failed, and empty if it passed."""
 
 

@@ -67,18 +67,18 @@ def tie_warning(name: str, setting: str, default: int) -> str:
     )
 
 
-def write_report(left: Collection[tuple[Line, str, str]], remarks: Iterable[str]) -> int:
+def write_report(left: Collection[tuple[Line, str, str]], notes: Iterable[str]) -> int:
     """Print the report, and return the exit code.
 
     ``left`` contains the warnings: the line, keyword and explanation of each statement that was not
-    translated exactly. ``remarks`` are general notes, which are printed after the warnings and do
+    translated exactly. ``notes`` are general notes, which are printed after the warnings and do
     not affect the exit code.
     """
     count = len({(line, keyword) for line, keyword, _ in left})
     entries = [f"{line.place}: {keyword}: {message}" for line, keyword, message in sorted(left)]
     summaries = {0: "Everything was translated", 1: "1 statement was not translated exactly"}
     summary = summaries.get(count, f"{count} statements were not translated exactly")
-    sys.stderr.write("".join(f"{printable(text)}\n" for text in (*entries, *remarks, summary)))
+    sys.stderr.write("".join(f"{printable(text)}\n" for text in (*entries, *notes, summary)))
     return _EXIT_INCOMPLETE if left else 0
 
 
