@@ -67,12 +67,12 @@ class LinkStatus(NamedTuple):
 class CarrierMonitor:
     """Tracks the carriers of one group's interfaces, and decides whether it may be master.
 
-    ``judge_again`` is a callback that asks the user of this object to call ``judge`` again.
+    ``reevaluate`` is a callback that asks the user of this object to call ``evaluate`` again.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, judge_again: Callable[[], None]) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, reevaluate: Callable[[], None]) -> None:
         self._loop = loop
-        self._reevaluate = judge_again
+        self._reevaluate = reevaluate
         self._grace_ends_at = loop.time() + _BOOT_GRACE_S
         self._had_carrier = set[int]()
         """The indices of the interfaces that have had a carrier at some time."""
@@ -88,7 +88,7 @@ class CarrierMonitor:
         """Whether only the advert interface lacks its carrier, and the group ignores that."""
         self._timer: asyncio.TimerHandle | None = None
 
-    def judge(
+    def evaluate(
         self,
         config: GroupConfig,
         link: Link,
@@ -99,7 +99,7 @@ class CarrierMonitor:
     ) -> LinkStatus:
         """Evaluate both interfaces. Call this whenever one of them has changed.
 
-        While a missing carrier is being ignored, ``judge_again`` is called four times a second.
+        While a missing carrier is being ignored, ``reevaluate`` is called four times a second.
         ``ask`` sends a probe for the virtual IP on ``link``.
         """
         self.stop()
@@ -153,8 +153,8 @@ class CarrierMonitor:
     def claimed(self, *, is_member: bool = True) -> bool:
         """Record that another host has answered an ARP or neighbor discovery probe for the address.
 
-        Return whether the caller must call ``judge`` at once, because this member is about to take
-        over.
+        Return whether the caller must call ``evaluate`` at once, because this member is about to
+        take over.
         """
         now = self._loop.time()
         if now - self._last_reply_at > _MAX_GAP_S:

@@ -20,12 +20,12 @@ class Member:
     def __init__(self, *, is_master):
         self.is_master = is_master
         self.probes = 0
-        self.monitor = CarrierMonitor(asyncio.get_running_loop(), lambda: self.judge(self._cable))
-        self.judge(CABLE)
+        self.monitor = CarrierMonitor(asyncio.get_running_loop(), lambda: self.evaluate(self._cable))
+        self.evaluate(CABLE)
 
-    def judge(self, cable):
+    def evaluate(self, cable):
         self._cable = cable
-        self.status = self.monitor.judge(GROUP, LAN, cable, is_master=self.is_master, ask=self._ask)
+        self.status = self.monitor.evaluate(GROUP, LAN, cable, is_master=self.is_master, ask=self._ask)
 
     def _ask(self):
         self.probes += 1
@@ -35,7 +35,7 @@ class Member:
         for _ in range(count):
             await asyncio.sleep(0.25)
             self.monitor.claimed(**options)
-        self.judge(self._cable)
+        self.evaluate(self._cable)
         return self.status.may_serve
 
 
@@ -49,14 +49,14 @@ async def test_a_backup_probes_four_times_a_second_and_may_take_over_after_a_sec
     await asyncio.sleep(10)
     assert (member.probes, member.monitor.claimed()) == (0, False)
     await asyncio.sleep(10)
-    member.judge(UNPLUGGED)
+    member.evaluate(UNPLUGGED)
     await asyncio.sleep(0.9)
     assert (member.status, member.probes) == ((False, True), 4)
     await asyncio.sleep(0.4)
     assert (member.status, member.monitor.claimed(is_member=False)) == ((True, True), True)
-    member.judge(UNPLUGGED)
+    member.evaluate(UNPLUGGED)
     assert not member.status.may_serve
-    member.judge(CABLE)
+    member.evaluate(CABLE)
     member.probes = 0
     await asyncio.sleep(2)
     assert (member.status, member.probes) == ((True, True), 0)
@@ -65,7 +65,7 @@ async def test_a_backup_probes_four_times_a_second_and_may_take_over_after_a_sec
 @pytest.mark.parametrize("was_backup, replies", [(True, 5), (False, 10)])
 async def test_a_master_that_took_over_without_adverts_is_the_first_to_give_way(was_backup, replies):
     member = Member(is_master=not was_backup)
-    member.judge(UNPLUGGED)
+    member.evaluate(UNPLUGGED)
     await asyncio.sleep(2)
     member.is_master = True
     assert [await member.hear_replies(count) for count in (replies, 1)] == [True, False]
@@ -75,7 +75,7 @@ async def test_the_old_master_gives_way_only_to_a_member_also_after_it_has_been_
     member = Member(is_master=False)
     await asyncio.sleep(5)
     member.is_master = True
-    member.judge(UNPLUGGED)
+    member.evaluate(UNPLUGGED)
     assert await member.hear_replies(20, is_member=False)
 
 
@@ -85,7 +85,7 @@ async def test_the_old_master_gives_way_only_to_a_member_also_after_it_has_been_
 )
 async def test_a_master_announces_once_when_a_series_of_replies_has_ended(cable, is_master, replies, announces):
     member = Member(is_master=is_master)
-    member.judge(cable)
+    member.evaluate(cable)
     await asyncio.sleep(2)
     await member.hear_replies(replies)
     left = []
@@ -98,7 +98,7 @@ async def test_a_master_announces_once_when_a_series_of_replies_has_ended(cable,
 async def test_a_master_with_one_interface_takes_no_reply_for_a_rival():
     monitor = CarrierMonitor(asyncio.get_running_loop(), lambda: None)
     for _ in range(5):
-        monitor.judge(GROUP, LAN, LAN, is_master=True, ask=pytest.fail)
+        monitor.evaluate(GROUP, LAN, LAN, is_master=True, ask=pytest.fail)
         assert not monitor.claimed()
         await asyncio.sleep(0.25)
     await asyncio.sleep(1)

@@ -28,7 +28,7 @@ class Clock:
         self, now: float, link: Link, adverts: Link, *, group: GroupConfig = GROUP, is_master: bool = False
     ) -> LinkStatus:
         self.now = now
-        return self.carriers.judge(group, link, adverts, is_master=is_master, ask=self.ask)
+        return self.carriers.evaluate(group, link, adverts, is_master=is_master, ask=self.ask)
 
     def ask(self) -> None:
         self.asked += 1
