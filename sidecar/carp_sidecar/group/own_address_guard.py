@@ -17,7 +17,7 @@ and replies to the challenges of other members.
 import contextlib
 from ipaddress import IPv4Address, IPv6Address
 
-from carp_protocol.election.objection import Objection
+from carp_protocol.election.own_address import OwnAddressReport
 from carp_protocol.errors import BadPacket
 from carp_protocol.packets.messages import Origin
 from carp_sidecar.group.desired import OwnAddress
@@ -25,7 +25,7 @@ from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.packets.sockets import CannotListen
 
-_OBJECTION_LIFETIME_S = 30.0
+_REPORT_LIFETIME_S = 30.0
 """How long a received objection stays valid.
 
 Its sender repeats it every 3 s, and this lifetime outlasts a restart of the sender's daemon.
@@ -46,13 +46,13 @@ class OwnAddressGuard:
         self._sender = wire
         self._engine = group.engine
         self._own_address: OwnAddress | None = None
-        self._objection: Objection | None = None
+        self._report: OwnAddressReport | None = None
 
     def make(self, own: OwnAddress | None) -> None:
         """Make an objection for the address ``own``, or withdraw the objection if that is None."""
         if own == self._own_address or not self._engine.strict:
             return
-        self._objection = self._engine.object_to(own.address if own else None)
+        self._report = self._engine.object_to(own.address if own else None)
         # If we were objecting, tell the others of the change at once. Otherwise they would keep the
         # old objection until it expires.
         self.repeat()
@@ -70,25 +70,25 @@ class OwnAddressGuard:
 
     def repeat(self) -> None:
         """Send the objection again, if this member has one."""
-        if self._own_address and self._objection:
-            self._sender.send([self._objection.sign(self._group.now())])
+        if self._own_address and self._report:
+            self._sender.send([self._report.sign(self._group.now())])
 
     def receive_packet(self, payload: bytes, origin: Origin) -> None:
         """Reply to another member's packet while this member objects."""
-        if not (self._own_address and self._objection):
+        if not (self._own_address and self._report):
             return
         with contextlib.suppress(BadPacket):
-            if replies := self._objection.answer(payload, origin, self._group.now()):
+            if replies := self._report.answer(payload, origin, self._group.now()):
                 self._sender.send(replies)
 
     def review(self) -> bool:
         """Update ``taken``, and return whether it has changed."""
         strict = self._engine.strict
-        if not strict or not (strict.objections or self.taken):
+        if not strict or not (strict.own_addresses or self.taken):
             return False
         previous = self.taken
-        oldest = self._group.now() - _OBJECTION_LIFETIME_S
+        oldest = self._group.now() - _REPORT_LIFETIME_S
         self.taken = frozenset(
-            address for address, seen_at in strict.objections.values() if seen_at > oldest
+            address for address, seen_at in strict.own_addresses.values() if seen_at > oldest
         )
         return self.taken != previous

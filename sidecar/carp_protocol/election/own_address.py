@@ -12,7 +12,7 @@ from carp_protocol.packets.messages import Kind, Origin
 from carp_protocol.rank import Rank
 
 
-class Objection:
+class OwnAddressReport:
     """Signs the packets that report a virtual IP as a regular address of this host.
 
     ``Engine.object_to`` returns this object. The caller sends the packets that its methods return.
@@ -48,4 +48,4 @@ class Objection:
         return own_rank(self._member.config, UNABLE_DEMOTION, 0)
 
 
-end_on_every_input(Objection, except_for=())
+end_on_every_input(OwnAddressReport, except_for=())
