@@ -17,7 +17,7 @@ from carp_protocol.settings.config import DEFAULT_CONTROL_SOCKET
 from carp_sidecar import __version__
 
 if TYPE_CHECKING:  # That module imports socket, which `key` and `check` do not need.
-    from carp_sidecar.guardian.supervisor import Connection
+    from carp_sidecar.guardian.supervisor import GuardianConnection
 
 _PROGRAM = "carp-sidecar"
 _VERSION = f"{_PROGRAM} {__version__}"

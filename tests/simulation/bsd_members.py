@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from carp_protocol.effects import State
 from carp_protocol.packets.header import checksum
-from carp_sidecar.demo.simulated.host import Host
+from carp_sidecar.demo.simulated.host import SimulatedHost
 
 
 class Bsd:
@@ -177,7 +177,7 @@ class Ucarp(FreeBsd):
 
 
 @dataclass(slots=True)
-class BsdHost(Host):
+class BsdHost(SimulatedHost):
     """A host of the simulated world whose ``version`` and ``engine`` are a BSD."""
 
     @classmethod

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from carp_common.status.sidecar import MASTER_WITHOUT_ADDRESS
-from carp_sidecar.clients.member import Member, Role
+from carp_sidecar.clients.member import ListMember, Role
 from carp_sidecar.clients.table import Record, home_at
 from carp_sidecar.clients.transport.connection import REPLY_S
 from carp_sidecar.clients.transport.follower import Subscription
@@ -18,7 +18,7 @@ class Upstream:
     A new master stays subscribed to its predecessor until that one has left.
     """
 
-    def __init__(self, member: Member, receive: Callable[[Message], None]) -> None:
+    def __init__(self, member: ListMember, receive: Callable[[Message], None]) -> None:
         self.master = ""
         """The address of the member to follow."""
         self.subscription: Subscription | None = None

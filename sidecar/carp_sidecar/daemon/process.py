@@ -24,7 +24,7 @@ from carp_sidecar.console.control import ControlSocketError
 from carp_sidecar.daemon.config_file import load, load_from_agent
 from carp_sidecar.daemon.daemon import Daemon
 from carp_sidecar.guardian.link import GuardianLink
-from carp_sidecar.guardian.supervisor import Connection
+from carp_sidecar.guardian.supervisor import GuardianConnection
 from carp_sidecar.host.state_file import StateDir, StateDirInUse
 from carp_sidecar.runtime import logs
 from carp_sidecar.runtime.permissions import CannotShare, share_folder
@@ -51,7 +51,7 @@ The setgid bit gives the agent's files to the Unix group that both programs shar
 def run(
     path: str,
     agent_group: int | None = None,
-    guardian: Connection | None = None,
+    guardian: GuardianConnection | None = None,
     *,
     allow_exec: bool = False,
 ) -> int:
@@ -143,7 +143,9 @@ def _raise_file_limit() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
 
 
-async def _main(make_daemon: Callable[[GuardianLink], Daemon], guardian: Connection | None) -> int:
+async def _main(
+    make_daemon: Callable[[GuardianLink], Daemon], guardian: GuardianConnection | None
+) -> int:
     loop = asyncio.get_running_loop()
     should_stop = asyncio.Event()
     failed = False

@@ -1,7 +1,7 @@
 """The daemon's side of its connection to the guardian.
 
 This module keeps the guardian's cleanup instructions up to date, and notices when the guardian
-itself dies. ``Connection.orders`` is the shared memory that holds those instructions.
+itself dies. ``GuardianConnection.orders`` is the shared memory that holds those instructions.
 """
 
 import asyncio
@@ -9,7 +9,7 @@ import logging
 import time
 from collections.abc import Callable
 
-from carp_sidecar.guardian.supervisor import Cleanup, Connection
+from carp_sidecar.guardian.supervisor import Cleanup, GuardianConnection
 
 log = logging.getLogger("carp_sidecar.guardian_link")
 
@@ -20,7 +20,9 @@ class GuardianLink:
     If ``connection`` is None, as in unit tests, there is no guardian and nothing is published.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, connection: Connection | None) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, connection: GuardianConnection | None
+    ) -> None:
         self._loop = loop
         self._connection = connection
         self._cleanups: dict[str, Cleanup] = {}

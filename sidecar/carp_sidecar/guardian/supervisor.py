@@ -217,7 +217,7 @@ class CleanupStore:
             return [], b"", ()
 
 
-class Connection:
+class GuardianConnection:
     """The sidecar's end of the connection to the guardian.
 
     ``lifeline`` is a file descriptor that becomes readable when the guardian has died, and
@@ -231,7 +231,7 @@ class Connection:
         self.orders = orders
 
 
-def supervise() -> Connection:
+def supervise() -> GuardianConnection:
     """Fork the sidecar, and restart it whenever it crashes.
 
     This returns only in the child. The guardian exits here, with the exit code of the sidecar.
@@ -248,7 +248,7 @@ def supervise() -> Connection:
         if not pid:
             guardian_end.close()
             _become_sidecar(name)
-            return Connection(close_early(sidecar_end).detach(), store)
+            return GuardianConnection(close_early(sidecar_end).detach(), store)
         sidecar_end.close()
         _process_name("carp-guardian")
         with guardian_end:

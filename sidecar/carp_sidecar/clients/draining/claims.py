@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping
 from carp_sidecar.clients.table import MAX_CONNECTIONS
 
 
-class Claim:
+class DrainingConnections:
     """The connections that one former master has reported to this master."""
 
     def __init__(self) -> None:

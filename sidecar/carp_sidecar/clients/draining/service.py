@@ -9,7 +9,7 @@ from carp_sidecar.clients.draining.group import GroupDrainer
 from carp_sidecar.clients.draining.kernel import DrainKernel
 from carp_sidecar.clients.draining.passing import Wake
 from carp_sidecar.clients.draining.prober import Prober
-from carp_sidecar.clients.member import Drainer, Member
+from carp_sidecar.clients.member import Drainer, ListMember
 from carp_sidecar.clients.upstream import Upstream
 
 
@@ -25,7 +25,7 @@ class Draining:
         self.kernel = DrainKernel(tables, record)
         self._shared = Shared(self.kernel, Census(), Prober(tables), set())
 
-    def drainer(self, member: Member, upstream: Upstream, wake: Wake) -> Drainer:
+    def drainer(self, member: ListMember, upstream: Upstream, wake: Wake) -> Drainer:
         """Return the object that manages the connection draining of one group.
 
         The callback ``wake`` sends TCP keep-alives to the group's clients at some addresses.

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Collection
 
-from carp_sidecar.clients.member import SERVING_INTERVAL_S, Member, Role, pause
+from carp_sidecar.clients.member import SERVING_INTERVAL_S, ListMember, Role, pause
 from carp_sidecar.clients.phases.leftovers import Leftovers
 from carp_sidecar.clients.table import AWAY, OUTGOING, UNKNOWN, home_at
 from carp_sidecar.clients.tasks import in_batches, select, take_turn
@@ -21,7 +21,7 @@ class Backup:
     One object exists from the start, or from the end of a time as master, until the next takeover.
     """
 
-    def __init__(self, member: Member, upstream: Upstream, leftovers: Leftovers) -> None:
+    def __init__(self, member: ListMember, upstream: Upstream, leftovers: Leftovers) -> None:
         self._member = member
         self._upstream = upstream
         self._leftovers = leftovers

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Collection, Sequence
 
-from carp_sidecar.clients.member import Member, pause
+from carp_sidecar.clients.member import ListMember, pause
 from carp_sidecar.clients.phases.leftovers import Leftovers
 from carp_sidecar.clients.table import AWAY, NOWHERE, UNKNOWN, Record, home_at, server_of
 from carp_sidecar.clients.tasks import in_batches, select
@@ -31,7 +31,7 @@ class FormerMaster:
 
     def __init__(
         self,
-        member: Member,
+        member: ListMember,
         leftovers: Leftovers,
         unsettled: list[bytes],
         awaited_host: bytes | None,

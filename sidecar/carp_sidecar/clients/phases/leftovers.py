@@ -4,14 +4,14 @@ The packets of their clients go to the new master now, which resets them. Closin
 the server release what it keeps for those clients, such as the locks of a database.
 """
 
-from carp_sidecar.clients.member import Member
+from carp_sidecar.clients.member import ListMember
 from carp_sidecar.clients.tasks import select
 
 
 class Leftovers:
     """The sockets of clients that are left from one time as master."""
 
-    def __init__(self, member: Member, wait_s: float) -> None:
+    def __init__(self, member: ListMember, wait_s: float) -> None:
         self.close_at = member.now() + wait_s
         """Until this time the addresses may come back, so a backup closes no dead socket."""
         self.are_reported = False

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Collection, Sequence
 
 from carp_protocol.election.hold import Reachability
-from carp_sidecar.clients.member import GATHER_S, Member
+from carp_sidecar.clients.member import GATHER_S, ListMember
 from carp_sidecar.clients.phases.new_master import NewMaster
 from carp_sidecar.clients.phases.partition import PartitionDetector
 from carp_sidecar.clients.phases.waker import Waker
@@ -38,7 +38,7 @@ class Master:
     One object exists from a takeover until this member steps down.
     """
 
-    def __init__(self, member: Member, upstream: Upstream) -> None:
+    def __init__(self, member: ListMember, upstream: Upstream) -> None:
         self._member = member
         self._partition = PartitionDetector(member, home_at(upstream.master))
         self._waker = Waker(member, self._partition)

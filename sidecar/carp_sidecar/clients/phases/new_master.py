@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import Sequence
 
-from carp_sidecar.clients.member import SERVING_INTERVAL_S, Member
+from carp_sidecar.clients.member import SERVING_INTERVAL_S, ListMember
 from carp_sidecar.clients.phases.partition import PartitionDetector
 from carp_sidecar.clients.phases.waker import Waker
 from carp_sidecar.clients.table import CLOSED, Record, client_of, home_at
@@ -25,7 +25,7 @@ class NewMaster:
 
     def __init__(
         self,
-        member: Member,
+        member: ListMember,
         upstream: Upstream,
         waker: Waker,
         partition: PartitionDetector | None = None,

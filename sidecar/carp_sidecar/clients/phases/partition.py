@@ -24,7 +24,7 @@ from collections.abc import Sequence
 from itertools import count
 
 from carp_protocol.election.hold import CONTACT_S, MAX_HOLD_S, Reachability
-from carp_sidecar.clients.member import Member, pause
+from carp_sidecar.clients.member import ListMember, pause
 from carp_sidecar.clients.table import Record, client_of, home_at
 from carp_sidecar.clients.tasks import in_batches
 from carp_sidecar.clients.transport.stream import MAX_RECORDS
@@ -46,7 +46,7 @@ class PartitionDetector:
     One object exists for each time as master.
     """
 
-    def __init__(self, member: Member, predecessor: bytes) -> None:
+    def __init__(self, member: ListMember, predecessor: bytes) -> None:
         self._member = member
         self._predecessor = predecessor
         self.counts_clients = member.role().holds_until is not None

@@ -9,7 +9,7 @@ import asyncio
 import math
 from collections.abc import Sequence
 
-from carp_sidecar.clients.member import Member, pause
+from carp_sidecar.clients.member import ListMember, pause
 from carp_sidecar.clients.phases.partition import PartitionDetector
 from carp_sidecar.clients.table import CLOSED, MASTER, NOWHERE, Record, client_of, is_ipv4
 from carp_sidecar.clients.tasks import in_batches
@@ -40,7 +40,7 @@ _LATE_ADVERT_S = 1.0
 class Waker:
     """Sends TCP keep-alives (tickles) to clients until they reply, during one time as master."""
 
-    def __init__(self, member: Member, partition: PartitionDetector | None = None) -> None:
+    def __init__(self, member: ListMember, partition: PartitionDetector | None = None) -> None:
         self.lost: set[bytes] = set()
         """The connections that are known to be lost, and whose clients have yet to reply."""
         self._member = member

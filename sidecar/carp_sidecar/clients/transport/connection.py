@@ -86,7 +86,7 @@ class _ToTheEnd(asyncio.StreamReaderProtocol):
         super().connection_lost(None)
 
 
-class Connection:
+class PeerConnection:
     """Sends and receives frames, each of which holds one message. Call ``greet`` first."""
 
     def __init__(
@@ -101,8 +101,8 @@ class Connection:
         self._gathering: asyncio.TimerHandle | None = None
 
     @classmethod
-    async def over(cls, connected: socket.socket, *, is_master: bool) -> "Connection":
-        """Return a ``Connection`` for a connected socket, with TCP keep-alive enabled."""
+    async def over(cls, connected: socket.socket, *, is_master: bool) -> "PeerConnection":
+        """Return a ``PeerConnection`` for a connected socket, with TCP keep-alive enabled."""
         connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEP_ALIVE_S)
         connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
@@ -203,7 +203,7 @@ class Channel:
     that it has the key.
     """
 
-    def __init__(self, connection: Connection, number: int, vhid: int, key: bytes) -> None:
+    def __init__(self, connection: PeerConnection, number: int, vhid: int, key: bytes) -> None:
         self.connection = connection
         self.number = number
         self.key = key

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from carp_common.runtime.backoff import Backoff
 from carp_sidecar.clients.tasks import Tasks, take_handshake_turn, take_turn
-from carp_sidecar.clients.transport.connection import BROKEN, Channel, Connection
+from carp_sidecar.clients.transport.connection import BROKEN, Channel, PeerConnection
 from carp_sidecar.clients.transport.stream import BadStream, Kind, Message
 
 _CONNECT_S = 3.0
@@ -133,7 +133,7 @@ class _MasterConnection:
         self.subscriptions: dict[Subscription, None] = {}
         self.task: asyncio.Task[None] | None = None
         self._endpoint = endpoint
-        self._connection: Connection | None = None
+        self._connection: PeerConnection | None = None
         self._by_channel: dict[int, Subscription] = {}
         self._leaving: dict[int, Channel] = {}
         """The channels whose ``UNSUBSCRIBE`` waits for the end of the handshake."""
@@ -241,10 +241,10 @@ async def _open_socket(endpoint: Endpoint, timeout_s: float) -> socket.socket:
     return sock
 
 
-async def _connect(endpoint: Endpoint) -> Connection:
+async def _connect(endpoint: Endpoint) -> PeerConnection:
     sock = await _open_socket(endpoint, _CONNECT_S)
     try:
-        return await Connection.over(sock, is_master=False)
+        return await PeerConnection.over(sock, is_master=False)
     except BaseException:
         sock.close()
         raise

@@ -17,7 +17,7 @@ from typing import Protocol
 
 from carp_common.runtime.logs import log_event
 from carp_sidecar.clients.tasks import Tasks, take_handshake_turn
-from carp_sidecar.clients.transport.connection import BROKEN, Channel, Connection
+from carp_sidecar.clients.transport.connection import BROKEN, Channel, PeerConnection
 from carp_sidecar.clients.transport.stream import BadStream, Header, Kind, Message, encode_refusal
 
 _log = logging.getLogger("carp_sidecar.clients")
@@ -123,7 +123,7 @@ class Server:
 
     async def _serve(self, connected: socket.socket, peer: str) -> None:
         with contextlib.suppress(*BROKEN):
-            connection = await Connection.over(connected, is_master=True)
+            connection = await PeerConnection.over(connected, is_master=True)
             session = _Session(connection, peer, self._groups_with)
             try:
                 async with asyncio.timeout(_HANDSHAKE_S):
@@ -143,7 +143,10 @@ class _Session:
     """The channels of one connection."""
 
     def __init__(
-        self, connection: Connection, peer: str, groups_with: Callable[[int], Iterable[Publisher]]
+        self,
+        connection: PeerConnection,
+        peer: str,
+        groups_with: Callable[[int], Iterable[Publisher]],
     ) -> None:
         self.channels: dict[int, tuple[Channel, Publisher]] = {}
         self._connection = connection

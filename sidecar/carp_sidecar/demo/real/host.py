@@ -18,7 +18,7 @@ from carp_sidecar.demo.real.namespace import Namespace, wait_until
 from carp_sidecar.demo.scenes import ADDRESS, ADVSKEWS, GROUP, TIMEOUT_S, SceneFailed
 
 
-class Host:
+class NamespaceHost:
     """A demo host, initially powered off. ``port`` is the name of its port on the switch."""
 
     _namespace: Namespace

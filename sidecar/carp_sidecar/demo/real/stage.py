@@ -25,7 +25,7 @@ from carp_common.documents.control_requests import (
 from carp_common.status.sidecar import SidecarStatus
 from carp_sidecar.console.client import Client, CommandFailed, result_of
 from carp_sidecar.demo.real.client import pinging
-from carp_sidecar.demo.real.host import Host
+from carp_sidecar.demo.real.host import NamespaceHost
 from carp_sidecar.demo.real.namespace import (
     COMMAND_TIMEOUT_S,
     Namespace,
@@ -138,7 +138,7 @@ class _RealStage(Stage):
             "link set lan up",
         )
         self._hosts = {
-            name: Host(name, status.address, folder / name, key_file)
+            name: NamespaceHost(name, status.address, folder / name, key_file)
             for name, status in self.story.hosts.items()
         }
         for name, host in self._hosts.items():

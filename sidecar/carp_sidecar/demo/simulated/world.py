@@ -20,7 +20,7 @@ from carp_protocol.election.engine import Engine
 from carp_protocol.election.failure_detector import ProbeAnswer
 from carp_protocol.packets.counter import Identity
 from carp_protocol.settings.config import GroupConfig
-from carp_sidecar.demo.simulated.host import Host, KernelBehaviour
+from carp_sidecar.demo.simulated.host import KernelBehaviour, SimulatedHost
 from carp_sidecar.demo.simulated.network import Impairments, Network, address_of, origin_of
 
 CLIENT = 0
@@ -46,7 +46,7 @@ class World:
         self.network = Network(self.dice, weather or Impairments())
         self.now = 100.0
         self.hosts = {
-            number: Host(
+            number: SimulatedHost(
                 number,
                 address_of(number),
                 config,
@@ -140,7 +140,7 @@ class World:
         assert engine is not None
         return engine
 
-    def ping(self) -> tuple[Host, float] | None:
+    def ping(self) -> tuple[SimulatedHost, float] | None:
         """Ping the group's address from the client.
 
         Returns the host that replies and the round-trip time in seconds, or None without a reply.
@@ -160,7 +160,7 @@ class World:
     def _schedule(self, delay_s: float, event: Callable[[], None]) -> None:
         heapq.heappush(self._events, (self.now + delay_s, next(self._order), event))
 
-    def _dispatch_output(self, host: Host) -> None:
+    def _dispatch_output(self, host: SimulatedHost) -> None:
         """Put a host's packets on the network, and start its probes and kernel requests."""
         packets = host.outbox
         host.outbox = []
@@ -195,7 +195,7 @@ class World:
             return None
         return self.network.delay_s() + self.network.delay_s()
 
-    def _probe_master(self, host: Host, source: str) -> None:
+    def _probe_master(self, host: SimulatedHost, source: str) -> None:
         """Simulate a backup's probes of the master's host and of its daemon."""
         for other in self.hosts.values():
             if other.address != source or not other.alive or other is host:
@@ -208,7 +208,9 @@ class World:
             for answer in answers:
                 self._schedule_probe_answer(host, other, answer)
 
-    def _schedule_probe_answer(self, host: Host, other: Host, answer: ProbeAnswer) -> None:
+    def _schedule_probe_answer(
+        self, host: SimulatedHost, other: SimulatedHost, answer: ProbeAnswer
+    ) -> None:
         delay_s = self._round_trip(host.number, other.number)
         if delay_s is not None:
             self._schedule_input(
@@ -217,18 +219,18 @@ class World:
                 lambda engine, now: engine.receive_probe_answer(answer, other.address, now),
             )
 
-    def _probe_address(self, host: Host) -> None:
+    def _probe_address(self, host: SimulatedHost) -> None:
         """Simulate an ARP probe, which every other host with the virtual address answers."""
         for other in self.hosts.values():
             delay_s = self._round_trip(host.number, other.number)
             if other is not host and other.alive and other.holds and delay_s is not None:
                 self._schedule_address_answer(delay_s, host, other.address)
 
-    def _schedule_address_answer(self, delay_s: float, host: Host, source: str) -> None:
+    def _schedule_address_answer(self, delay_s: float, host: SimulatedHost, source: str) -> None:
         self._schedule_input(delay_s, host, lambda engine, _: engine.address_answered(source))
 
     def _schedule_input(
-        self, delay_s: float, host: Host, action: Callable[[Engine, float], object]
+        self, delay_s: float, host: SimulatedHost, action: Callable[[Engine, float], object]
     ) -> None:
         def arrive() -> None:
             host.feed(action, self.now)
@@ -236,7 +238,9 @@ class World:
 
         self._schedule(delay_s, arrive)
 
-    def _schedule_kernel_reply(self, host: Host, effect: AddAddresses | RemoveAddresses) -> None:
+    def _schedule_kernel_reply(
+        self, host: SimulatedHost, effect: AddAddresses | RemoveAddresses
+    ) -> None:
         ownership = host.ownership
         assert ownership is not None
 

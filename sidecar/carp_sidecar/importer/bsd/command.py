@@ -10,7 +10,7 @@ from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.settings.config import Mode
 from carp_sidecar.importer.bsd.documents import Documents, for_host, for_kubernetes
 from carp_sidecar.importer.bsd.formats import read_host
-from carp_sidecar.importer.bsd.host import Host, System, Vhid
+from carp_sidecar.importer.bsd.host import BsdHost, System, Vhid
 from carp_sidecar.importer.bsd.translation import translate
 from carp_sidecar.importer.output import (
     SANDBOX_NOTE,
@@ -41,7 +41,7 @@ def convert(
     joins: bool = False,
     kubernetes: bool = False,
     folder: PurePath = _DEFAULT_FOLDER,
-) -> tuple[Documents, Host]:
+) -> tuple[Documents, BsdHost]:
     """Convert the files of one host without any IO.
 
     Raises ConfigError.
@@ -116,7 +116,7 @@ def import_bsd(texts: Mapping[str, str], arguments: Namespace) -> int:
     return write_report(host.left, notes)
 
 
-def _unknown_address_notes(vhids: list[Vhid], host: Host) -> list[str]:
+def _unknown_address_notes(vhids: list[Vhid], host: BsdHost) -> list[str]:
     """Return a note for each NIC of which the files show only CARP. They may be an excerpt."""
     known = {*host.own_addresses, *host.configured, *(name for name, _ in host.dynamic)}
     return [

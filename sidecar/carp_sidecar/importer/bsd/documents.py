@@ -1,6 +1,6 @@
 """Renders imported CARP groups as a TOML configuration, or as Kubernetes manifests.
 
-A ``Member`` holds the settings of one imported group.
+A ``ImportedGroup`` holds the settings of one imported group.
 """
 
 import base64
@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import Any
 
-from carp_sidecar.importer.bsd.host import UNKNOWN_VALUE, Host, System
-from carp_sidecar.importer.bsd.translation import NO_PASSWORD, Member
+from carp_sidecar.importer.bsd.host import UNKNOWN_VALUE, BsdHost, System
+from carp_sidecar.importer.bsd.translation import NO_PASSWORD, ImportedGroup
 from carp_sidecar.importer.toml import Group, write_groups
 
 _SECRETS_FILE = "carp-passwords.yaml"
@@ -31,7 +31,9 @@ class Documents:
     secrets: dict[str, bytes] = field(repr=False)
 
 
-def for_host(members: list[Member], host: Host, *, joins: bool, folder: PurePath) -> Documents:
+def for_host(
+    members: list[ImportedGroup], host: BsdHost, *, joins: bool, folder: PurePath
+) -> Documents:
     """Render the configuration of a plain Linux host.
 
     With ``joins``, the new host becomes a backup of the imported host instead of replacing it.
@@ -56,7 +58,7 @@ def for_host(members: list[Member], host: Host, *, joins: bool, folder: PurePath
     return Documents(write_groups(groups), secrets)
 
 
-def _group(member: Member, host: Host, key_file: str, *, joins: bool) -> Group:
+def _group(member: ImportedGroup, host: BsdHost, key_file: str, *, joins: bool) -> Group:
     comments = [
         f"The interface is the one with an address in the subnet of {member.addresses[0].ip}."
     ]
@@ -86,7 +88,7 @@ def _group(member: Member, host: Host, key_file: str, *, joins: bool) -> Group:
     return Group(document, comments)
 
 
-def _mac_address(member: Member, *, is_unicast: bool) -> str:
+def _mac_address(member: ImportedGroup, *, is_unicast: bool) -> str:
     """Choose between the virtual MAC and the MAC of the interface, to match the imported host.
 
     ucarp has no virtual MAC. FreeBSD does not send unicast adverts from the virtual MAC, so a
@@ -98,7 +100,7 @@ def _mac_address(member: Member, *, is_unicast: bool) -> str:
     return "Virtual"
 
 
-def _peers(member: Member, host: Host, *, joins: bool) -> list[str]:
+def _peers(member: ImportedGroup, host: BsdHost, *, joins: bool) -> list[str]:
     """Return the unicast peers, and tell the user what to change on the other members.
 
     A new host that replaces the imported host gets the same peers. With ``joins``, it becomes a
@@ -136,7 +138,7 @@ def _peers(member: Member, host: Host, *, joins: bool) -> list[str]:
     return [str(peer) for peer in dict.fromkeys([*own, *peers])]
 
 
-def _report_tie(member: Member, host: Host) -> None:
+def _report_tie(member: ImportedGroup, host: BsdHost) -> None:
     if member.backup_advskew <= member.sent_advskew:
         message = (
             "No advskew is left for a backup, so both would have the same. Lower it on that host"
@@ -144,7 +146,7 @@ def _report_tie(member: Member, host: Host) -> None:
         host.leave(member.source.lines["advskew"], "advskew", message)
 
 
-def _report_missing_password(member: Member, host: Host, remedy: str) -> None:
+def _report_missing_password(member: ImportedGroup, host: BsdHost, remedy: str) -> None:
     cause = (
         "is in a file that is not read"
         if member.source.password_file
@@ -153,7 +155,7 @@ def _report_missing_password(member: Member, host: Host, remedy: str) -> None:
     host.leave(member.source.lines["pass"], "pass", f"It {cause}. {remedy}")
 
 
-def for_kubernetes(members: list[Member], host: Host) -> Documents:
+def for_kubernetes(members: list[ImportedGroup], host: BsdHost) -> Documents:
     """Render a CarpGroup for each member, and a Secret for each password.
 
     The nodes are backups as long as the imported host runs, so there is no difference between
@@ -196,7 +198,7 @@ def for_kubernetes(members: list[Member], host: Host) -> Documents:
     )
 
 
-def _spec(member: Member, secret: str) -> dict[str, Any]:
+def _spec(member: ImportedGroup, secret: str) -> dict[str, Any]:
     spec = {
         "vhid": member.vhid,
         "addresses": [str(address.ip) for address in member.addresses],

@@ -5,14 +5,14 @@ It mirrors how the firewalls' script ``interfaces.inc`` passes the settings to i
 
 import re
 
-from carp_sidecar.importer.bsd.host import Host, System, UnreadableFile, Vhid
+from carp_sidecar.importer.bsd.host import BsdHost, System, UnreadableFile, Vhid
 from carp_sidecar.importer.bsd.xml_tree import Element, read_xml
 
 _SECTIONS = ("virtualip", "vip", "interfaces", "hasync", "sysctl", "virtualip_carp_maintenancemode")
 _OFF_VALUES = ("", "0")
 
 
-def read_firewall(file: str, text: str, host: Host) -> None:
+def read_firewall(file: str, text: str, host: BsdHost) -> None:
     """Add a whole configuration, or a backup of only its "Virtual IPs" section, to ``host``.
 
     Raises UnreadableFile.
@@ -57,7 +57,7 @@ def read_firewall(file: str, text: str, host: Host) -> None:
             _read_non_carp_vip(vip, parents, host)
 
 
-def _read_settings(root: Element, host: Host) -> None:
+def _read_settings(root: Element, host: BsdHost) -> None:
     """Read the global settings.
 
     Both firewalls preempt by default. Only OPNsense has a setting to disable preemption, and a
@@ -81,7 +81,7 @@ def _read_settings(root: Element, host: Host) -> None:
         host.leave(maintenance.line, maintenance.tag, message)
 
 
-def _read_carp(vip: Element, interface: Element | None, host: Host) -> Vhid:
+def _read_carp(vip: Element, interface: Element | None, host: BsdHost) -> Vhid:
     """Read a virtual IP whose ``mode`` is ``carp``."""
     name = vip.text_of("interface")
     vhid = host.vhid((name, vip.text_of("vhid")), vip.line, System.FREEBSD, name)
@@ -109,7 +109,7 @@ def _read_carp(vip: Element, interface: Element | None, host: Host) -> Vhid:
     return vhid
 
 
-def _read_non_carp_vip(vip: Element, parents: dict[str, Vhid], host: Host) -> None:
+def _read_non_carp_vip(vip: Element, parents: dict[str, Vhid], host: BsdHost) -> None:
     """Add an IP alias to its parent VHID, and report any other kind of virtual IP.
 
     On OPNsense, an IP alias names its parent by repeating the parent's interface and VHID.
@@ -141,7 +141,7 @@ def _read_non_carp_vip(vip: Element, parents: dict[str, Vhid], host: Host) -> No
         host.add_own_addresses(interface, vip.line, [_address_text(vip)])
 
 
-def _add_address(vip: Element, vhid: Vhid, host: Host) -> None:
+def _add_address(vip: Element, vhid: Vhid, host: BsdHost) -> None:
     host.add_address(vhid, vip.line_of("subnet"), _address_text(vip))
 
 

@@ -12,7 +12,7 @@ from carp_common.runtime.user_files import MB
 from carp_protocol.settings.user_text import odd_characters, without_escapes
 from carp_sidecar.importer.bsd import shell, ucarp
 from carp_sidecar.importer.bsd.firewall import read_firewall
-from carp_sidecar.importer.bsd.host import UNKNOWN, Host, UnreadableFile
+from carp_sidecar.importer.bsd.host import UNKNOWN, BsdHost, UnreadableFile
 from carp_sidecar.importer.bsd.interface_file import has_interface_name, read_interface_file
 from carp_sidecar.importer.bsd.rc_conf import read_rc_conf
 from carp_sidecar.importer.bsd.shell import Command, Variable
@@ -64,7 +64,7 @@ def recognize(text: str) -> Format | None:
     )
 
 
-def read_host(texts: Mapping[str, str]) -> Host:
+def read_host(texts: Mapping[str, str]) -> BsdHost:
     """Parse all files of one host.
 
     ``texts`` maps their names to their content. Raises UnreadableFile.
@@ -79,7 +79,7 @@ def read_host(texts: Mapping[str, str]) -> Host:
        come last, because each needs the variables of ``vip-common.conf``, wherever the user has
        listed that file.
     """
-    host = Host()
+    host = BsdHost()
     rc_variables: dict[str, Variable] = {}
     vip_files: dict[str, str] = {}
     kinds = {file: recognize(text) for file, text in texts.items()}
@@ -115,7 +115,7 @@ def read_host(texts: Mapping[str, str]) -> Host:
 
 
 def _read_units(
-    texts: Mapping[str, str], kinds: Mapping[str, Format | None], host: Host
+    texts: Mapping[str, str], kinds: Mapping[str, Format | None], host: BsdHost
 ) -> set[str]:
     """Read the systemd units, and return the names of all files that belong to them."""
 
@@ -132,7 +132,7 @@ def _read_units(
     return {*units, *read_units(units, texts_of(Format.VARIABLES, Format.VIP_FILE), host)}
 
 
-def _prepare_text(file: str, text: str, host: Host) -> str:
+def _prepare_text(file: str, text: str, host: BsdHost) -> str:
     """Check the size and the characters of a file, and mark its template placeholders.
 
     Each placeholder of Jinja or ERB is replaced with ``UNKNOWN``, our marker for text that we
@@ -148,7 +148,7 @@ def _prepare_text(file: str, text: str, host: Host) -> str:
     return _TEMPLATE.sub(UNKNOWN, text)
 
 
-def _read_sysctls(file: str, text: str, host: Host) -> None:
+def _read_sysctls(file: str, text: str, host: BsdHost) -> None:
     for number, line in enumerate(text.split("\n"), 1):
         name, _, value = line.partition("#")[0].partition("=")
         host.set_sysctl(
@@ -158,7 +158,7 @@ def _read_sysctls(file: str, text: str, host: Host) -> None:
         )
 
 
-def _read_script(file: str, text: str, variables: dict[str, Variable], host: Host) -> None:
+def _read_script(file: str, text: str, variables: dict[str, Variable], host: BsdHost) -> None:
     for command in shell.read_script(
         file, text, variables, replaced=lambda old, new: _report_replaced(old, new, host)
     ):
@@ -166,7 +166,7 @@ def _read_script(file: str, text: str, variables: dict[str, Variable], host: Hos
         _report_command(command, host)
 
 
-def _report_replaced(old: Variable, new: Variable, host: Host) -> None:
+def _report_replaced(old: Variable, new: Variable, host: BsdHost) -> None:
     """Warn if an assignment overrides a variable that defined a VHID.
 
     Two aliases with the same number are a common mistake, and so is mixing the files of two hosts.
@@ -179,7 +179,7 @@ def _report_replaced(old: Variable, new: Variable, host: Host) -> None:
         )
 
 
-def _report_command(command: Command, host: Host) -> None:
+def _report_command(command: Command, host: BsdHost) -> None:
     """Warn about commands whose effect we cannot follow, and read any CARP sysctl they set."""
     line, words = command
     if words[0] in (".", "source"):
@@ -200,7 +200,7 @@ def _report_command(command: Command, host: Host) -> None:
 
 
 def _read_vip_files(
-    texts: Mapping[str, str], variables: Mapping[str, Variable], host: Host
+    texts: Mapping[str, str], variables: Mapping[str, Variable], host: BsdHost
 ) -> None:
     """Read the ``vip-*.conf`` files of Red Hat's ucarp package.
 

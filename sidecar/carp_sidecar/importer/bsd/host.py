@@ -1,7 +1,7 @@
 """The CARP settings of an imported host, independent of the file format.
 
-A ``Host`` validates each value, and collects the report: the statements that cannot be translated
-exactly, each with advice for the user.
+A ``BsdHost`` validates each value, and collects the report: the statements that cannot be
+translated exactly, each with advice for the user.
 
 The report is the attribute ``left``, as in "left to the user".
 """
@@ -66,7 +66,7 @@ class Vhid:
     peers: dict[int, IPv4Address | IPv6Address] = field(default_factory=dict)
     """The destination of unicast adverts, by IP version."""
     preempts: bool = False
-    """Whether ucarp preempts. For the BSDs, see the host-wide ``Host.preempts``."""
+    """Whether ucarp preempts. For the BSDs, see the host-wide ``BsdHost.preempts``."""
     lines: dict[str, Line] = field(default_factory=dict)
     """The line that made each setting, by keyword."""
     is_left_out: bool = False
@@ -75,7 +75,7 @@ class Vhid:
     """The source address of ucarp's adverts."""
 
 
-class Host:
+class BsdHost:
     """The settings found so far, and the report of what cannot be translated exactly.
 
     The report identifies a statement by its keyword and never quotes its other words, because any

@@ -13,7 +13,7 @@ from carp_sidecar.importer.bsd.host import (
     UNKNOWN,
     UNKNOWN_VALUE,
     Address,
-    Host,
+    BsdHost,
     System,
     Vhid,
     read_address,
@@ -167,7 +167,7 @@ def _is_bare_ipv4_address(word: str) -> bool:
     return ":" not in word and "/" not in word and read_address(word) is not None
 
 
-def apply(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
+def apply(call: Call, line: Line, vhid: Vhid, host: BsdHost) -> None:
     """Add the settings and the addresses of ``call`` to ``vhid``."""
     for keyword, value in call.options.items():
         if keyword in ("vhid", "advskew", "advbase"):
@@ -192,7 +192,7 @@ def apply(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
     _report_unknown_words(call, line, vhid, host)
 
 
-def _replace_first_address(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
+def _replace_first_address(call: Call, line: Line, vhid: Vhid, host: BsdHost) -> None:
     """Mimic OpenBSD and NetBSD, where an IPv4 address without ``alias`` replaces the first one."""
     if (
         vhid.system is System.FREEBSD
@@ -211,7 +211,7 @@ def _replace_first_address(call: Call, line: Line, vhid: Vhid, host: Host) -> No
         )
 
 
-def _report_unknown_words(call: Call, line: Line, vhid: Vhid, host: Host) -> None:
+def _report_unknown_words(call: Call, line: Line, vhid: Vhid, host: BsdHost) -> None:
     expects_address = not call.options.keys().isdisjoint(("inet", "inet6", "alias", "netmask"))
     lacks_address = expects_address and not call.address
     if call.is_incomplete:

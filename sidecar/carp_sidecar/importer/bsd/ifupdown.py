@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from carp_sidecar.importer.bsd.host import Host, UnreadableFile
+from carp_sidecar.importer.bsd.host import BsdHost, UnreadableFile
 from carp_sidecar.importer.lines import Line
 
 _MAX_INHERITED = 100
@@ -59,7 +59,7 @@ class Stanza:
         return address
 
 
-def read_stanzas(file: str, text: str, host: Host) -> list[Stanza]:
+def read_stanzas(file: str, text: str, host: BsdHost) -> list[Stanza]:
     """Return the stanzas, except those that only serve as templates. Raises UnreadableFile."""
     stanzas: list[Stanza] = []
     by_name: dict[str, Stanza] = {}
@@ -85,7 +85,7 @@ def read_stanzas(file: str, text: str, host: Host) -> list[Stanza]:
     return [stanza for stanza in stanzas if stanza.address or stanza.interface not in templates]
 
 
-def _inherit(stanza: Stanza, template: Stanza | None, host: Host) -> None:
+def _inherit(stanza: Stanza, template: Stanza | None, host: BsdHost) -> None:
     if template is None:
         host.leave(
             stanza.line,

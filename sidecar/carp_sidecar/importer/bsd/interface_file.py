@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import PurePath
 
 from carp_sidecar.importer.bsd import ifconfig, shell
-from carp_sidecar.importer.bsd.host import Host, System
+from carp_sidecar.importer.bsd.host import BsdHost, System
 from carp_sidecar.importer.lines import Line
 
 _NAME = re.compile(r"(?P<kind>hostname|ifconfig)\.(?P<interface>[a-z]+[0-9]+)")
@@ -24,7 +24,7 @@ def has_interface_name(file: str) -> bool:
     return name is not None and not name["interface"].startswith("carp")
 
 
-def read_interface_file(file: str, text: str, host: Host) -> None:
+def read_interface_file(file: str, text: str, host: BsdHost) -> None:
     """Read one interface file. A file without CARP only contributes the host's own addresses."""
     name = _NAME.search(PurePath(file).name)
     if name is None:
@@ -35,7 +35,7 @@ def read_interface_file(file: str, text: str, host: Host) -> None:
 
 
 def read_calls(
-    interface: str, lines: Iterable[tuple[Line, str]], system: System | None, host: Host
+    interface: str, lines: Iterable[tuple[Line, str]], system: System | None, host: BsdHost
 ) -> None:
     """Read all lines of one interface. If ``system`` is None, it is guessed from the lines."""
     calls = []
@@ -83,7 +83,7 @@ def _lines(file: str, text: str) -> Iterator[tuple[Line, str]]:
         number += match[0].count("\n")
 
 
-def _guess_system(calls: list[tuple[Line, ifconfig.Call]], host: Host) -> System:
+def _guess_system(calls: list[tuple[Line, ifconfig.Call]], host: BsdHost) -> System:
     """Guess the system from the options.
 
     The fallback is NetBSD, because OpenBSD also accepts NetBSD's variant of the protocol.

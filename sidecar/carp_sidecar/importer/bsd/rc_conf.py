@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from carp_sidecar.importer.bsd import ifconfig, shell
-from carp_sidecar.importer.bsd.host import UNKNOWN, UNKNOWN_VALUE, Host, System
+from carp_sidecar.importer.bsd.host import UNKNOWN, UNKNOWN_VALUE, BsdHost, System
 from carp_sidecar.importer.bsd.interface_file import read_calls
 from carp_sidecar.importer.bsd.shell import Variable
 
@@ -40,7 +40,7 @@ class _Setting(NamedTuple):
         return self.name["prefix"] != "create_args", self.is_alias, int(self.name["number"] or -1)
 
 
-def read_rc_conf(variables: Mapping[str, Variable], host: Host) -> None:
+def read_rc_conf(variables: Mapping[str, Variable], host: BsdHost) -> None:
     """Add the interfaces to ``host``. ``variables`` holds the final values from all files."""
     interfaces: dict[str, list[_Setting]] = {}
     for text, variable in variables.items():
@@ -63,7 +63,7 @@ def read_rc_conf(variables: Mapping[str, Variable], host: Host) -> None:
             _read_interface(interface, sorted(settings, key=lambda setting: setting.order), host)
 
 
-def _read_interface(interface: str, settings: list[_Setting], host: Host) -> None:
+def _read_interface(interface: str, settings: list[_Setting], host: BsdHost) -> None:
     """Assign each ifconfig call of an interface to its VHID.
 
     Up to FreeBSD 9, CARP used cloned interfaces such as carp0, with one VHID for all addresses.
@@ -106,7 +106,7 @@ def _read_interface(interface: str, settings: list[_Setting], host: Host) -> Non
             ifconfig.apply(call, line, vhid, host)
 
 
-def _calls(settings: list[_Setting], host: Host) -> Iterator[tuple[_Setting, list[str]]]:
+def _calls(settings: list[_Setting], host: BsdHost) -> Iterator[tuple[_Setting, list[str]]]:
     """Yield the arguments of each ifconfig call for one interface."""
     aliases: list[tuple[_Setting, str]] = []
     # FreeBSD reads the numbered aliases only up to the first one that is empty.
@@ -131,7 +131,7 @@ def _calls(settings: list[_Setting], host: Host) -> Iterator[tuple[_Setting, lis
 
 
 def _alias_calls(
-    aliases: list[tuple[_Setting, str]], host: Host
+    aliases: list[tuple[_Setting, str]], host: BsdHost
 ) -> Iterator[tuple[_Setting, list[str]]]:
     """Yield the arguments for each alias, with the inconsistent quoting of ``network.subr``.
 
@@ -160,7 +160,7 @@ def _alias_calls(
         yield setting, words
 
 
-def _split_aliases(setting: _Setting, value: str, host: Host) -> list[str]:
+def _split_aliases(setting: _Setting, value: str, host: BsdHost) -> list[str]:
     """Split a value into the texts of single calls. Each ``inet`` or ``inet6`` starts one."""
     if setting.name["prefix"] == "ipv4_addrs":
         return [f"inet {word}" for word in value.split()]

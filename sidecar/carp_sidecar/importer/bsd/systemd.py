@@ -15,7 +15,7 @@ from pathlib import PurePath
 from typing import NamedTuple
 
 from carp_sidecar.importer.bsd import shell
-from carp_sidecar.importer.bsd.host import UNKNOWN, Host, UnreadableFile
+from carp_sidecar.importer.bsd.host import UNKNOWN, BsdHost, UnreadableFile
 from carp_sidecar.importer.bsd.shell import Command, Variable
 from carp_sidecar.importer.lines import Line
 
@@ -106,7 +106,7 @@ class Unit:
                 ]
             yield from _through_shell(Command(line, [program, *arguments]), variables)
 
-    def report(self, host: Host) -> None:
+    def report(self, host: BsdHost) -> None:
         """Warn about lines that systemd ignores, and about settings that are not translated.
 
         ``host.leave()`` adds a warning to the report for the user.

@@ -12,7 +12,7 @@ from carp_protocol.election.rules import DEMOTED_ADVSKEW
 from carp_protocol.packets.auth import PASSWORD_LENGTH
 from carp_protocol.settings.table import MAX_ADDRESSES
 from carp_protocol.settings.user_text import secret_warning
-from carp_sidecar.importer.bsd.host import UNKNOWN, Address, Host, System, Vhid
+from carp_sidecar.importer.bsd.host import UNKNOWN, Address, BsdHost, System, Vhid
 
 _ADVSKEW_STEP = 16
 """How much higher the advskew of a new backup is than that of the imported host.
@@ -31,7 +31,7 @@ work, because kubecarp rejects it as a likely mistake.
 
 
 @dataclass
-class Member:
+class ImportedGroup:
     """The settings with which kubecarp takes part in one imported CARP group."""
 
     source: Vhid
@@ -84,7 +84,7 @@ class Member:
         return {"mode": "Compatible"}
 
 
-def translate(host: Host) -> list[Member]:
+def translate(host: BsdHost) -> list[ImportedGroup]:
     """Return a member for each VHID that kubecarp can join, and report the others in ``host``."""
     members = []
     used_by: dict[object, Vhid] = {}
@@ -100,7 +100,7 @@ def translate(host: Host) -> list[Member]:
         _report_unusable(vhid, addresses, unusable, host)
         preempts = vhid.preempts if vhid.system is System.UCARP else bool(host.preempts)
         members.append(
-            Member(
+            ImportedGroup(
                 vhid,
                 _name(vhid, names),
                 addresses,
@@ -114,7 +114,7 @@ def translate(host: Host) -> list[Member]:
     return members
 
 
-def _addresses(vhid: Vhid, host: Host) -> list[Address]:
+def _addresses(vhid: Vhid, host: BsdHost) -> list[Address]:
     """Return the distinct addresses, with those in a subnet of the host first.
 
     The order matters because kubecarp finds the interface from the first address.
@@ -126,12 +126,12 @@ def _addresses(vhid: Vhid, host: Host) -> list[Address]:
     )
 
 
-def _is_in_own_subnet(address: Address, vhid: Vhid, host: Host) -> bool:
+def _is_in_own_subnet(address: Address, vhid: Vhid, host: BsdHost) -> bool:
     return any(address.ip in own.network for own in host.own_addresses.get(vhid.interface, ()))
 
 
 def _drop_if_invalid(
-    vhid: Vhid, addresses: list[Address], used_by: dict[object, Vhid], host: Host
+    vhid: Vhid, addresses: list[Address], used_by: dict[object, Vhid], host: BsdHost
 ) -> None:
     """Drop the VHID if kubecarp would reject its group.
 
@@ -175,7 +175,7 @@ def _drop_if_invalid(
         used_by |= dict.fromkeys(resources, vhid)
 
 
-def _report_network(vhid: Vhid, addresses: list[Address], host: Host) -> None:
+def _report_network(vhid: Vhid, addresses: list[Address], host: BsdHost) -> None:
     first = addresses[0]
     shows_addresses = host.shows_addresses(vhid.interface, first.version)
     if first.is_link_local:
@@ -198,7 +198,7 @@ def _report_network(vhid: Vhid, addresses: list[Address], host: Host) -> None:
         )
 
 
-def _unusable_addresses(host: Host) -> dict[IPv4Address | IPv6Address, str]:
+def _unusable_addresses(host: BsdHost) -> dict[IPv4Address | IPv6Address, str]:
     """Return the addresses that cannot move between hosts, each with a description."""
     own = [address for addresses in host.own_addresses.values() for address in addresses]
     subnets = [
@@ -214,7 +214,10 @@ def _unusable_addresses(host: Host) -> dict[IPv4Address | IPv6Address, str]:
 
 
 def _report_unusable(
-    vhid: Vhid, addresses: list[Address], unusable: dict[IPv4Address | IPv6Address, str], host: Host
+    vhid: Vhid,
+    addresses: list[Address],
+    unusable: dict[IPv4Address | IPv6Address, str],
+    host: BsdHost,
 ) -> None:
     for address in addresses:
         if description := unusable.get(address.ip):
@@ -237,7 +240,7 @@ def _name(vhid: Vhid, names: Counter[str]) -> str:
     return name if names[name] == 1 else f"{name}-{names[name]}"
 
 
-def _advskew(vhid: Vhid, host: Host) -> int:
+def _advskew(vhid: Vhid, host: BsdHost) -> int:
     advskew = vhid.numbers.get("advskew", 0)
     if advskew > _MAX_ADVSKEW:
         host.leave(
@@ -248,7 +251,7 @@ def _advskew(vhid: Vhid, host: Host) -> int:
     return min(advskew, _MAX_ADVSKEW)
 
 
-def _advbase(vhid: Vhid, host: Host) -> int:
+def _advbase(vhid: Vhid, host: BsdHost) -> int:
     advbase = vhid.numbers.get("advbase", 1)
     if advbase == 0:
         host.leave(
@@ -259,7 +262,7 @@ def _advbase(vhid: Vhid, host: Host) -> int:
     return max(advbase, 1)
 
 
-def _key(vhid: Vhid, host: Host) -> bytes | None:
+def _key(vhid: Vhid, host: BsdHost) -> bytes | None:
     """Return the key that the imported host uses, or None if the files do not reveal it.
 
     ifconfig copies the password into 20 bytes with strlcpy(), so at most 19 bytes are used.
@@ -286,7 +289,7 @@ def _key(vhid: Vhid, host: Host) -> bytes | None:
     return password[:PASSWORD_LENGTH]
 
 
-def _join_sync_groups(members: list[Member], host: Host) -> None:
+def _join_sync_groups(members: list[ImportedGroup], host: BsdHost) -> None:
     """Put the groups that fail over together into sync groups, which always share one master.
 
     A BSD demotes all its VHIDs when one link fails. Except on OpenBSD, the demotion moves the
@@ -312,7 +315,7 @@ def _join_sync_groups(members: list[Member], host: Host) -> None:
             host.leave(line, "advskew", message)
 
 
-def _moves_with_others(member: Member) -> bool:
+def _moves_with_others(member: ImportedGroup) -> bool:
     # ucarp runs a separate process for each VHID.
     if member.source.system is System.UCARP:
         return False

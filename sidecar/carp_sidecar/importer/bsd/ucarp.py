@@ -1,7 +1,8 @@
 """Reads the options of ucarp.
 
 The options come from a command line, or from the configuration files that the packages of Debian,
-Red Hat and FreeBSD turn into a command line. Each ucarp process becomes one VHID of the ``Host``.
+Red Hat and FreeBSD turn into a command line. Each ucarp process becomes one VHID of the
+``BsdHost``.
 """
 
 import re
@@ -9,7 +10,14 @@ from collections.abc import Iterable, Mapping
 from pathlib import PurePath
 
 from carp_sidecar.importer.bsd import shell
-from carp_sidecar.importer.bsd.host import UNKNOWN, UNKNOWN_VALUE, Host, System, Vhid, read_address
+from carp_sidecar.importer.bsd.host import (
+    UNKNOWN,
+    UNKNOWN_VALUE,
+    BsdHost,
+    System,
+    Vhid,
+    read_address,
+)
 from carp_sidecar.importer.bsd.ifupdown import Stanza, read_stanzas
 from carp_sidecar.importer.bsd.shell import Command, Variable
 from carp_sidecar.importer.lines import Line
@@ -83,7 +91,7 @@ _FREEBSD_NAMES = {"ucarp_if": "interface", "ucarp_src": "srcip"} | {
 }
 
 
-def read_command(command: Command, host: Host) -> None:
+def read_command(command: Command, host: BsdHost) -> None:
     """Add a VHID if ``command`` starts ucarp, and ignore the command otherwise.
 
     ucarp may follow words such as ``exec``, ``sudo`` or ``start-stop-daemon``.
@@ -101,7 +109,7 @@ def read_command(command: Command, host: Host) -> None:
         _add_process(line, options, host)
 
 
-def read_vip_file(file: str, variables: Mapping[str, Variable], host: Host) -> None:
+def read_vip_file(file: str, variables: Mapping[str, Variable], host: BsdHost) -> None:
     """Read Red Hat's ``vip-NNN.conf``.
 
     ``variables`` includes the variables of ``vip-common.conf``. Without ``ID``, the number in the
@@ -119,7 +127,7 @@ def read_vip_file(file: str, variables: Mapping[str, Variable], host: Host) -> N
     _add_process(line, options, host)
 
 
-def read_rc_variables(variables: Mapping[str, Variable], host: Host) -> None:
+def read_rc_variables(variables: Mapping[str, Variable], host: BsdHost) -> None:
     """Read the ``ucarp_*`` variables that FreeBSD's package expects in ``rc.conf``."""
     options = _from_variables(variables, _FREEBSD_NAMES)
     if "addr" not in options:
@@ -140,7 +148,7 @@ def read_rc_variables(variables: Mapping[str, Variable], host: Host) -> None:
     _add_process(line, options, host)
 
 
-def read_debian(file: str, text: str, host: Host) -> None:
+def read_debian(file: str, text: str, host: BsdHost) -> None:
     """Read ``/etc/network/interfaces``, from which Debian's ``if-up.d/ucarp`` starts ucarp."""
     stanzas = read_stanzas(file, text, host)
     master_stanzas = []
@@ -162,7 +170,7 @@ def read_debian(file: str, text: str, host: Host) -> None:
     _read_master_stanzas(master_stanzas, host)
 
 
-def _read_debian_options(stanza: Stanza, host: Host) -> None:
+def _read_debian_options(stanza: Stanza, host: BsdHost) -> None:
     """Read the ``ucarp-*`` options of one stanza.
 
     Debian's script puts each value on the command line without quotes. So an option gets the first
@@ -202,7 +210,7 @@ def _read_debian_options(stanza: Stanza, host: Host) -> None:
     _add_process(first_line, defaults | options, host)
 
 
-def _read_master_stanzas(stanzas: list[Stanza], host: Host) -> None:
+def _read_master_stanzas(stanzas: list[Stanza], host: BsdHost) -> None:
     """Read the stanzas such as ``eth0:ucarp``, which Debian's script brings up on the master.
 
     ucarp itself configures no address. It only advertises ``ucarp-vip``, and runs a script when it
@@ -248,7 +256,7 @@ def _from_variables(variables: Mapping[str, Variable], names: Mapping[str, str])
     return options
 
 
-def _report_split_password(options: _Options, host: Host) -> None:
+def _report_split_password(options: _Options, host: BsdHost) -> None:
     """Warn about a password with spaces, which the package's start script may fail to quote."""
     if "pass" in options and len(options["pass"][1].split()) > 1:
         message = (
@@ -298,7 +306,7 @@ def _long_name(start: str) -> str:
     return names[0] if len(names) == 1 else _UNRECOGNIZED
 
 
-def _add_process(first: Line, options: _Options, host: Host) -> None:
+def _add_process(first: Line, options: _Options, host: BsdHost) -> None:
     """Add the VHID of one ucarp process.
 
     ``first`` is the line to which warnings about the whole process refer.
@@ -318,7 +326,7 @@ def _add_process(first: Line, options: _Options, host: Host) -> None:
         _apply_option(name, line, value, vhid, host)
 
 
-def _apply_option(name: str, line: Line, value: str, vhid: Vhid, host: Host) -> None:
+def _apply_option(name: str, line: Line, value: str, vhid: Vhid, host: BsdHost) -> None:
     if name in ("vhid", "advskew", "advbase"):
         number = _decimal(value)
         host.set_number(vhid, line, name, number)

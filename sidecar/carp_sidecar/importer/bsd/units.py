@@ -8,12 +8,12 @@ from collections.abc import Mapping
 from pathlib import PurePath
 
 from carp_sidecar.importer.bsd import ucarp
-from carp_sidecar.importer.bsd.host import Host, UnreadableFile
+from carp_sidecar.importer.bsd.host import BsdHost, UnreadableFile
 from carp_sidecar.importer.bsd.shell import Variable
 from carp_sidecar.importer.bsd.systemd import Unit, read_environment_file
 
 
-def read_units(units: Mapping[str, str], others: Mapping[str, str], host: Host) -> set[str]:
+def read_units(units: Mapping[str, str], others: Mapping[str, str], host: BsdHost) -> set[str]:
     """Add a VHID to ``host`` for each ucarp process that ``units`` start.
 
     Raises UnreadableFile.

@@ -1,6 +1,6 @@
 """What a master gives up when former masters claim connections."""
 
-from carp_sidecar.clients.draining.claims import Claim, Kept
+from carp_sidecar.clients.draining.claims import DrainingConnections, Kept
 from unit.sidecar.clients.fake_members import POD, V4, V6
 
 
@@ -21,7 +21,7 @@ def test_each_claimed_socket_is_closed_once():
 
 
 def test_a_late_message_does_not_make_a_claim_newer():
-    claim = Claim()
+    claim = DrainingConnections()
     claim.add([V4], stepped_down_at=10.0)
     claim.add([V6], stepped_down_at=12.0)
     assert (claim.keys, claim.stepped_down_at) == ({V4, V6}, 10.0)
