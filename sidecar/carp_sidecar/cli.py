@@ -459,7 +459,7 @@ def _group_id(text: str) -> int:
     return int(text)
 
 
-def main(argv: Sequence[str] | None = None, guardian: "Connection | None" = None) -> int:
+def main(argv: Sequence[str] | None = None, guardian: "GuardianConnection | None" = None) -> int:
     """Run one command and return its exit code.
 
     For ``run``, ``guardian`` is the connection to the parent process that supervises the daemon.
@@ -516,7 +516,7 @@ def _print_errors(*messages: str) -> None:
     sys.stderr.write("".join(f"{_PROGRAM}: {printable(message)}\n" for message in messages))
 
 
-def _dispatch(arguments: argparse.Namespace, guardian: "Connection | None") -> int:
+def _dispatch(arguments: argparse.Namespace, guardian: "GuardianConnection | None") -> int:
     match arguments.command:
         case "run":
             # Garbage collection during the imports was measured to cost a tenth of the startup

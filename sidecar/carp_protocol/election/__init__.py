@@ -16,7 +16,7 @@ Only the engine changes the state. Each of its *parts* owns its fields and timer
     track a former master that may return         absence.py        hold.py
     prepare the successor for a handover          readiness.py      preparation.py
     reject replayed packets                       verification.py
-    report a virtual IP that is the host's own    objection.py
+    report a virtual IP that is the host's own    own_address.py
     fast path for unchanged adverts               settled.py
 
 ``facts.py`` has the types in which the caller passes information about the host to the engine. The

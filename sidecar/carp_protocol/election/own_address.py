@@ -1,7 +1,7 @@
 """Signs the packets with which a member reports that a virtual IP is its host's own address.
 
-A Strict member objects if a virtual IP of its group is the regular address of its host. Each of its
-packets then names that address, and the other members leave it out (STRICT.md, option 1).
+If a virtual IP of its group is the regular address of its host, each packet of a Strict member
+names that address, and the other members leave it out (STRICT.md, option 1).
 """
 
 from carp_protocol.election.member import Member
@@ -25,14 +25,14 @@ class OwnAddressReport:
         self._settled = settled
 
     def sign(self, now: float) -> bytes:
-        """Return a solicitation that states the objection, or that withdraws it."""
+        """Return a solicitation that states the report, or that withdraws it."""
         return self._strict.solicitation(self._rank, now)
 
     def answer(self, data: bytes, origin: Origin, now: float) -> list[bytes]:
         """Return the replies to a packet. Raises BadPacket.
 
-        The reply to a challenge proves that the objection is not a replay. A member that is
-        starting gets a challenge, from which it learns of the objection before it takes over.
+        The reply to a challenge proves that the report is not a replay. A member that is
+        starting gets a challenge, from which it learns of the report before it takes over.
         """
         message = self._strict.receive_untrusted(data, origin, now)
         replies = []

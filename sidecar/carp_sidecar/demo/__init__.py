@@ -9,9 +9,7 @@ other, and shows the outage that each one causes. Its parts are:
 * ``story``: the record of everything that has happened so far.
 * ``frame`` and ``screen``: the display of that record.
 
-The names come from the theatre. A ``Scene`` is one step, and ``Story.tell()`` records an event. A
-*probe* is one ping of the client, and a *sidecar* is kubecarp's daemon. An outcome's ``error`` is
-its error message, which is empty if the step passed.
+A *probe* is one ping of the client.
 
 The daemon does not load this package.
 """

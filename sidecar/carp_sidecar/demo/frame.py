@@ -3,7 +3,7 @@
 The input is a ``Story``, and the output is lines of styled text. This module does no IO.
 
 In a ``Story``, ``strip`` is the timeline of the pings, and ``answering`` is the host that currently
-replies. A host's ``fault`` is the fault that the demo has injected.
+replies.
 """
 
 from collections.abc import Iterator

@@ -126,7 +126,7 @@ class Stage(ABC):
         return masters == set(names) and self.story.answering == names[-1]
 
     def hurt(self, name: str, fault: str, event: str) -> None:
-        """Record an event, and label the host with the fault ``fault``, which may be empty."""
+        """Record an event, and label the host with ``fault``, which may be empty."""
         self.story.hosts[name].fault = fault
         self.story.tell(name, event)
 

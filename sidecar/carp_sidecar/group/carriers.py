@@ -67,7 +67,7 @@ class LinkStatus(NamedTuple):
 class CarrierMonitor:
     """Tracks the carriers of one group's interfaces, and decides whether it may be master.
 
-    ``reevaluate`` is a callback that asks the user of this object to call ``evaluate`` again.
+    ``reevaluate`` is called when ``evaluate`` may have another result.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, reevaluate: Callable[[], None]) -> None:

@@ -8,7 +8,7 @@ checked at all times, and a backup knows before a failover that it could not ser
 A finding has one of three severities:
 
 - ``NoInterface``: the group cannot run here. It hands over and waits.
-- An error, in ``DesiredState.errors``: clients would not reach some of the addresses here. The
+- An error: clients would not reach some of the addresses here. The
   member is demoted, but it stays in the election, because all hosts may have the same error, and
   some working addresses are better than none. If some clients would still be served, the member's
   fitness is ``LIMITED``, which ranks above a member whose service is down.

@@ -6,11 +6,10 @@ host off the network. An ARP reply does not prove to the other members that the 
 own. ARP is not signed, and a master with a hung daemon also answers ARP for the virtual IPs.
 
 So the affected member stays out of the election, but keeps sending signed packets that contain its
-address. The protocol calls this an *objection*. The other members omit that address from the
-group's virtual IPs for as long as they receive the objection. This works only in the authentication
-mode ``Strict``.
+address. The other members omit that address from the group's virtual IPs for as long as they
+receive this report. This works only in the authentication mode ``Strict``.
 
-Two kinds of packets carry the objection: *solicitations*, which ask whether there is a master,
+Two kinds of packets carry the report: *solicitations*, which ask whether there is a master,
 and replies to the challenges of other members.
 """
 
@@ -26,14 +25,14 @@ from carp_sidecar.group.state import GroupState
 from carp_sidecar.packets.sockets import CannotListen
 
 _REPORT_LIFETIME_S = 30.0
-"""How long a received objection stays valid.
+"""How long a received report stays valid.
 
 Its sender repeats it every 3 s, and this lifetime outlasts a restart of the sender's daemon.
 """
 
 
 class OwnAddressGuard:
-    """Sends this member's objection, and collects those of the other members.
+    """Sends this member's report, and collects those of the other members.
 
     ``wire`` is a separate ``Sender``, because the group's main ``Sender`` is closed while the group
     cannot run.
@@ -49,12 +48,12 @@ class OwnAddressGuard:
         self._report: OwnAddressReport | None = None
 
     def make(self, own: OwnAddress | None) -> None:
-        """Make an objection for the address ``own``, or withdraw the objection if that is None."""
+        """Make a report for the address ``own``, or withdraw the report if that is None."""
         if own == self._own_address or not self._engine.strict:
             return
         self._report = self._engine.object_to(own.address if own else None)
         # If we were objecting, tell the others of the change at once. Otherwise they would keep the
-        # old objection until it expires.
+        # old report until it expires.
         self.repeat()
         self._sender.close()
         self._own_address = own
@@ -65,11 +64,11 @@ class OwnAddressGuard:
                 self.repeat()
 
     def close(self) -> None:
-        """Stop sending, but do not withdraw the objection, because the host keeps its address."""
+        """Stop sending, but do not withdraw the report, because the host keeps its address."""
         self._sender.close()
 
     def repeat(self) -> None:
-        """Send the objection again, if this member has one."""
+        """Send the report again, if this member has one."""
         if self._own_address and self._report:
             self._sender.send([self._report.sign(self._group.now())])
 

@@ -97,7 +97,7 @@ def test_a_claim_waits_for_two_adverts_unless_the_master_cannot_serve(interval_s
     master.claim(MAC, 0.25)
     master.claim(OTHER, 0)
     assert master.detector.next_timer() == 100 + wait_s
-    assert [master.detector.evaluate(now) for now in (100.3, 100 + wait_s)] == ["", MAC]
+    assert [master.detector.evaluate(now) for now in (100.3, 100 + wait_s)] == [None, MAC]
 
 
 @pytest.mark.parametrize("since, packet_at, suspects", [(99.5, 99.5, True), (99.4, 99.5, False), (99.5, 99.4, False)])

@@ -152,7 +152,7 @@ class _RealStage(Stage):
         The log files are deleted when the demo exits.
         """
         outcome = super().play(scene)
-        if outcome.error:  # This is the error message of a failed step.
+        if outcome.error:
             for name, host in self._hosts.items():
                 for error in host.errors()[-_ERRORS_SHOWN:]:
                     self.story.tell(name, f"error: {error}")
