@@ -56,7 +56,7 @@ def test_every_step_passes_and_the_result_is_called_simulated() -> None:
     stage = SimulatedStage(wall.read, wall.pause)
     for scene in SCENES:
         stage.story.outcomes.append(stage.play(scene))
-    assert [outcome.remark for outcome in stage.story.outcomes] == [""] * len(SCENES)
+    assert [outcome.error for outcome in stage.story.outcomes] == [""] * len(SCENES)
     assert [number for number, outcome in enumerate(stage.story.outcomes, 1) if outcome.lost] == [1, 2, 7]
     assert stage.story.now_s == pytest.approx(wall.now, abs=0.1)
     assert wall.now < 50
@@ -73,10 +73,10 @@ def test_a_step_that_costs_too_much_is_slow_and_one_with_the_wrong_master_fails(
     stage = SimulatedStage(wall.read, wall.pause)
     stage.story.outcomes.append(stage.play(SCENES[0]))
     stage.story.outcomes.append(stage.play(Scene("power cut", SCENES[1].act, goal_ms=1, masters="b")))
-    assert stage.story.outcomes[-1].remark == ""
+    assert stage.story.outcomes[-1].error == ""
     stage.story.outcomes[-1] = Outcome(SCENES[1].goal_ms + 1, 1000)
     assert closing(stage.story, colour=False)[2].endswith(" slow")
-    assert stage.play(Scene("nothing", lambda _: None, goal_ms=0, masters="c")).remark == (
+    assert stage.play(Scene("nothing", lambda _: None, goal_ms=0, masters="c")).error == (
         "only c should be master, but a is not running, b is MASTER, c is BACKUP, and b replies"
     )
 
