@@ -2,7 +2,7 @@
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 
-from carp_operator.api.outages import outage_of
+from carp_common.objects.group import outage_of
 from carp_operator.api.reasons import Reason, ServiceReason
 from carp_operator.api.refused_writes import Written
 from carp_operator.groups.world import World
@@ -158,10 +158,11 @@ class Metrics:
             outages = group.status.unserved
             if not outages:
                 continue
+            addresses = group.accepted_addresses
             names = [
                 service.key
                 for service in world.services.values()
-                if group.accepted_addresses.intersection(map(str, service.addresses))
+                if addresses.intersection(map(str, service.addresses))
             ]
             for name in names or [""]:
                 if outage := outage_of(name, outages):

@@ -4,6 +4,7 @@
 ``carp_operator.groups.status`` computes the status.
 """
 
+from collections.abc import Iterable
 from typing import Annotated
 
 from msgspec import field
@@ -204,6 +205,11 @@ class Outage(Document, kw_only=True):
     """NoLocalPod, NoReadyPod, MasterCannotServe or NoMaster."""
     message: Annotated[Message, REQUIRED] = ""
     """What is wrong, and what to do."""
+
+
+def outage_of(service: str, outages: Iterable[Outage]) -> Outage | None:
+    """Return the first of a group's outages that affects this Service."""
+    return next((outage for outage in outages if outage.service in ("", service)), None)
 
 
 class GroupStatus(k8s.Status):

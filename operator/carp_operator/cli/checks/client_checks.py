@@ -12,8 +12,8 @@ from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import Any, NamedTuple
 
 from carp_common.objects import k8s
+from carp_common.objects.group import outage_of
 from carp_common.runtime.enumerations import join_names
-from carp_operator.api.outages import outage_of
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.service import Service
 from carp_operator.cli.checks.share_checks import TIMEOUT_S, Trial, try_shares
