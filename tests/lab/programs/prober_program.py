@@ -380,7 +380,7 @@ def probe(options: argparse.Namespace, stopped: list[bool]) -> Record:
     probes: Echo | Knock | ArpProbe = Echo(options.target)
     if options.knock:
         probes = Knock(options.target, options.own, options.knock)
-    elif options.solicitation:
+    elif options.question:
         probes = ArpProbe(neighbours, record.claimed)
     slot, live_at, ends_at = 0, 0.0, float("inf")
     say("ready", {"started_s": record.started})
