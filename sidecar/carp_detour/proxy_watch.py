@@ -4,6 +4,7 @@ import time
 from typing import NamedTuple
 
 from carp_common.documents.detour_view import View
+from carp_common.family import Family
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.runtime.logs import Log
 from carp_detour.continuity import ProxyAbsence
@@ -21,8 +22,8 @@ class ProxySupport(NamedTuple):
 
     unsupported_reason: str = "it is not known whether kube-proxy runs on this node"
     """Why the detour's rules cannot work on this node. It is empty if they can."""
-    without_rules: tuple[int, ...] = ()
-    """The address lengths of the families in which the rules of kube-proxy are missing."""
+    without_rules: tuple[Family, ...] = ()
+    """The families in which the rules of kube-proxy are missing."""
     is_on: bool = False
     """Whether the parts have their rules, which they keep for a while without kube-proxy's."""
 
@@ -70,9 +71,9 @@ class ProxyWatch:
 
     def _check(self, view: View) -> ProxyState | None:
         """Return the state of the rules, or None if a sync may have made them look missing."""
-        own = [size for size in view.sizes() if view.node in view.node_addresses(size)]
+        own = [family for family in view.families() if view.node in view.node_addresses(family)]
         generation = self._netfilter.generation()
-        state = check_proxy(self._netfilter, view.sizes(), own)
+        state = check_proxy(self._netfilter, view.families(), own)
         if state.without_rules and self._netfilter.generation() != generation:
             return None
         return state

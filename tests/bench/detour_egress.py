@@ -12,6 +12,7 @@ from bench.detour import node_address, processor_s
 from bench.hosts import missed, show
 from carp_common.documents.detour_view import Endpoint, Frontend, Host, View, packed
 from carp_common.documents.egress import Block, Egress
+from carp_common.family import Family
 from carp_common.kernel.ip_rules import Copier
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.egress import rules
@@ -47,9 +48,9 @@ def view(*, has_all=False, generation=0):
 
 
 def load_rules_of_master(shown):
-    plan = plan_egress(shown._replace(node="node-1"), 4)
+    plan = plan_egress(shown._replace(node="node-1"), Family.IPV4)
     with contextlib.closing(Netfilter()) as netfilter:
-        netfilter.commit(rules.build(4, plan, rules.Local([], Copier.DUP, False)))
+        netfilter.commit(rules.build(Family.IPV4, plan, rules.Local([], Copier.DUP, False)))
 
 
 def measure(detour, what, views=()):

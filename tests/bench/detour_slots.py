@@ -11,6 +11,7 @@ from ipaddress import ip_address
 
 from bench.hosts import show
 from carp_common.documents.detour_view import Endpoint, Frontend, Host, Spread, View, packed
+from carp_common.family import Family
 from carp_detour.forward.spreader import Spreader
 from carp_detour.liveness.snapshot import HostSnapshot, HostState, HostStatus, ProbeResults
 from lab.hosts.namespace import become_root
@@ -46,7 +47,7 @@ def measure(title, view):
     silent = [dict.fromkeys(NAMES[1:last], HostStatus(HostState.SILENT)) for last in range(2, 7)]
     deaths = [update_ms(ALIVE._replace(hosts=ALIVE.hosts | hosts)) for hosts in silent]
     show(f"{title}: a node dies, median of five", statistics.median(deaths), "ms")
-    netfilter, table = spreader._netfilter, spreader._tables[4]._table
+    netfilter, table = spreader._netfilter, spreader._tables[Family.IPV4]._table
     assert netfilter.finds(table.find()), "the kernel has refused the rules"
     spreader.close(None)
 

@@ -21,6 +21,7 @@ from carp_agent import files
 from carp_agent.errors import SidecarRefused
 from carp_agent.sidecar.client import handover
 from carp_common.documents.detour_view import packed
+from carp_common.family import Family
 from carp_common.kernel import ip_rules, nft_encoding, segments
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.forward import ring_rules
@@ -274,7 +275,7 @@ def _answer_probes(addresses):
     own = [packed(address) for address in addresses]
     with contextlib.closing(Netfilter()) as netfilter:
         netfilter.commit(ring_rules.build(Ring(own[0], frozenset([packed("10.88.200.0")])), Uplink()))
-        netfilter.commit(list(ring_rules.TABLES[4].elements("own", list(map(nft_encoding.element, own)))))
+        netfilter.commit(list(ring_rules.TABLES[Family.IPV4].elements("own", list(map(nft_encoding.element, own)))))
 
 
 def _add_connections(count, first_client, address, pod, tcp_state):

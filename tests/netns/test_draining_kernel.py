@@ -9,6 +9,7 @@ from ipaddress import ip_address
 
 import pytest
 
+from carp_common.family import Family
 from carp_common.kernel import conntrack, ip_rules, nft_encoding, segments
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.segments import Segment
@@ -20,7 +21,7 @@ from lab.hosts.hands import until
 
 pytestmark = pytest.mark.needs("netns", "ip", "nft")
 
-TABLES = {size: nft_encoding.Table(version.family, "t") for size, version in ip_rules.VERSIONS.items()}
+TABLES = {size: nft_encoding.Table(version.nft_family, "t") for size, version in ip_rules.VERSIONS.items()}
 WORDS = {
     4: {
         "ip": "ip",
@@ -349,7 +350,7 @@ def test_an_added_connection_passes_segments_outside_the_window_that_conntrack_h
     def add_and_send():
         with contextlib.closing(Netfilter()) as netfilter:
             conntrack.add_established(netfilter, [conntrack.Direction(socket.IPPROTO_TCP, *client, *server)])
-        segments.send(4, exchange, via=packed("10.77.0.2"))
+        segments.send(Family.IPV4, exchange, via=packed("10.77.0.2"))
 
     lab["a"].namespace.call(add_and_send)
     assert "counter packets 4 " in lab["a"].namespace.run("nft", "list", "ruleset")

@@ -4,6 +4,7 @@ import contextlib
 
 import pytest
 
+from carp_common.family import Family
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.avoid.proxy_pods import search_rules
@@ -12,7 +13,7 @@ from carp_sidecar.virtual_mac import rule_sets
 
 pytestmark = pytest.mark.needs("netns", "nft", "iptables")
 
-IPV4 = [4]
+IPV4 = [Family.IPV4]
 IPTABLES = """*nat
 :KUBE-SERVICES -
 -A PREROUTING -m comment --comment "kubernetes service portals" -j KUBE-SERVICES
@@ -49,9 +50,14 @@ def test_flushed_iptables_count_in_the_families_of_the_services(lab, kind, flush
         node.run(f"{program}-{kind}-restore", stdin=IPTABLES)
     assert not lacks_rules(node, IPV4)
     node.run(f"iptables-{kind}", "-t", "nat", *flush.split())
-    assert [lacks_rules(node, families) for families in (IPV4, [4, 16], [16], [])] == [True, True, False, False]
+    assert [lacks_rules(node, families) for families in (IPV4, list(Family), [Family.IPV6], [])] == [
+        True,
+        True,
+        False,
+        False,
+    ]
     assert "no rules of kube-proxy" in check(node, IPV4).unsupported_reason
-    assert check(node, [4, 16]) == ("", (4,)), "the detour goes on for IPv6"
+    assert check(node, list(Family)) == ("", (Family.IPV4,)), "the detour goes on for IPv6"
 
 
 def test_a_flushed_or_deleted_nftables_table_counts(lab):
@@ -61,8 +67,8 @@ def test_a_flushed_or_deleted_nftables_table_counts(lab):
     for verb in ("flush", "delete"):
         node.run("nft", f"{verb} table ip kube-proxy")
         assert lacks_rules(node, IPV4)
-    assert lacks_rules(node, [4, 16], own=[4, 16])
-    assert not lacks_rules(node, [4, 16], own=[16]), "a node without IPv4 needs no such rules"
+    assert lacks_rules(node, list(Family), own=list(Family))
+    assert not lacks_rules(node, list(Family), own=[Family.IPV6]), "a node without IPv4 needs no such rules"
 
 
 def test_the_empty_chain_of_an_endpoint_counts_unless_that_endpoint_has_gone(lab):

@@ -25,6 +25,7 @@ from carp_agent.carpnode import CarpNode
 from carp_agent.view.backends import Backend
 from carp_common.documents.group_entry import GroupEntry
 from carp_common.documents.outdated import DEMOTION
+from carp_common.family import Family
 
 _STAY_DELAY_S = 1.0
 """The debounce time for a backup's new fault or a master's recovery, which move no address."""
@@ -83,8 +84,8 @@ class GroupForwarding:
         self._found_at = 0.0
         self._pods_in_rules = frozenset[Backend]()
         """The pods at the time when kube-proxy last ran. Its rules still lead to them."""
-        self._once_routed: set[tuple[str, int]] = set()
-        """The pairs of node and address length (4 or 16) whose pods have had a specific route."""
+        self._once_routed: set[tuple[str, Family]] = set()
+        """The pairs of node and address family whose pods have had a specific route."""
         self._network_was_ready = False
 
     @property
@@ -148,7 +149,7 @@ class GroupForwarding:
         Some networks reach all pods through the default gateway. So the default route counts as a
         route, unless the pods had a specific route before.
         """
-        routes = {(pod.host, len(pod.address)): facts.route_to(pod.address) for pod in pods}
+        routes = {(pod.host, Family.of(pod.address)): facts.route_to(pod.address) for pod in pods}
         routed = {target for target, route in routes.items() if route is Route.SPECIFIC}
         self._once_routed = routed | self._once_routed.intersection(routes)
         has_lost_routes = bool(self._once_routed) and not routed
@@ -158,7 +159,7 @@ class GroupForwarding:
 def _disabled_forwarding(pods: frozenset[Backend], facts: Facts, nic: str) -> str:
     """Return the name of a sysctl that disables IP forwarding to these pods, or ""."""
     forwarded = (pod.address for pod in pods if pod.in_pod_network or pod.host != facts.node)
-    one_per_family = {len(address): address for address in forwarded}
+    one_per_family = {Family.of(address): address for address in forwarded}
     sysctls = (facts.disabled_forwarding(address, nic) for address in one_per_family.values())
     return max(sysctls, default="")
 

@@ -16,6 +16,7 @@ from msgspec import structs
 from carp_agent import files
 from carp_common.documents.detour_view import STATUS_FILE
 from carp_common.documents.schema import PARSE_ERRORS, read, within_limits
+from carp_common.family import Family
 from carp_common.objects.detour_report import NO_DETOUR, DetourFile, DetourReport
 from carp_common.runtime.file_changes import changes
 from carp_common.status.codes import Code
@@ -49,8 +50,8 @@ class DetourStatus:
         self._parsed: tuple[bytes | None, bool] | None = None
         """The content of the file and the result of ``_runs_cilium``, while the status has them."""
         self._read_at = self._looked_at = time.monotonic()
-        self.without_rules = frozenset[int]()
-        """The address lengths of the families in which kube-proxy's rules are missing."""
+        self.without_rules = frozenset[Family]()
+        """The families in which kube-proxy's rules are missing."""
 
     def run(self) -> None:
         """Follow the file until ``end()`` is called.

@@ -7,9 +7,9 @@ from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any
 
 from carp_agent.view.services import Service, Slice
-from carp_common.documents.detour_view import address_length
 from carp_common.documents.egress import NO_ADDRESS, Egress
 from carp_common.documents.schema import read
+from carp_common.family import Family
 from carp_common.objects import k8s
 from carp_common.objects.group import GroupSpec
 
@@ -54,11 +54,11 @@ def egress_entries(services: Mapping[str, Service], slices: Iterable[Slice]) -> 
                 destinations=_in_family(packed, grant.destinations or _EVERYWHERE),
                 service_ports=tuple(sorted(ports[packed])),
             )
-        sizes = {len(packed) for packed, _ in services[name].assigned}
+        families = {Family.of(packed) for packed, _ in services[name].assigned}
         for address in NO_ADDRESS:
             packed = ip_address(address).packed
             destinations = _in_family(packed, grant.destinations or _EVERYWHERE)
-            if len(packed) not in sizes and pods[name] and destinations:
+            if Family.of(packed) not in families and pods[name] and destinations:
                 yield Egress(name, address, (), _in_family(packed, pods[name]), (), destinations)
 
 
@@ -72,4 +72,4 @@ def _ports_by_address(services: Iterable[Service]) -> defaultdict[bytes, set[int
 
 
 def _in_family(address: bytes, texts: Iterable[str]) -> tuple[str, ...]:
-    return tuple(sorted(text for text in texts if address_length(text) == len(address)))
+    return tuple(sorted(text for text in texts if Family.of(text) == Family.of(address)))

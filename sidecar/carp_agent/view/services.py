@@ -27,6 +27,7 @@ from carp_common.documents.detour_view import (
 )
 from carp_common.documents.egress import GRANT_CONDITION, Grant
 from carp_common.documents.schema import read
+from carp_common.family import Family
 from carp_common.objects import k8s
 from carp_common.objects.group import GroupSpec, GroupSpread
 from carp_protocol.settings.durations import parse_limit_s
@@ -162,8 +163,8 @@ def read_service_untrusted(body: Any) -> Service:
         if status.condition(_ASSIGNED_CONDITION):
             assigned.append((address.packed, str(address)))
     # kube-proxy serves an IP version only if the Service has a ClusterIP of it.
-    address_lengths = {len(address.packed) for address in cluster_ips}
-    proxied = tuple(address for address in addresses if len(address.packed) in address_lengths)
+    families = {Family.of(address.packed) for address in cluster_ips}
+    proxied = tuple(address for address in addresses if Family.of(address.packed) in families)
     return Service(
         proxied,
         _ports_untrusted(spec.ports),
@@ -268,7 +269,7 @@ def frontends(
             if is_too_large:
                 yield frontend._replace(skip_reason=SkipReason.TOO_LARGE)
                 continue
-            pods = _pods(targets.get((port.name, port.protocol), ()), len(address.packed))
+            pods = _pods(targets.get((port.name, port.protocol), ()), Family.of(address.packed))
             ready = [pod for pod in pods.values() if pod.ready]
             # kube-proxy uses topology hints only if all ready pods have them.
             by_node = all(pod.for_nodes for pod in ready)
@@ -353,7 +354,7 @@ def _targets(slices: Iterable[Slice]) -> dict[tuple[str, int], list[tuple[int, l
 
 
 def _pods(
-    targets: Iterable[tuple[int, list[_Pod]]], address_length: int
+    targets: Iterable[tuple[int, list[_Pod]]], family: Family
 ) -> dict[tuple[bytes, int], _Pod]:
     """Return the pods of one address family, by address and port.
 
@@ -364,7 +365,7 @@ def _pods(
     for number, pods in targets:
         for pod in pods:
             address = bytes.fromhex(pod.address)
-            if len(address) == address_length and (pod.ready or (address, number) not in by_target):
+            if Family.of(address) == family and (pod.ready or (address, number) not in by_target):
                 by_target[address, number] = pod
     return by_target
 

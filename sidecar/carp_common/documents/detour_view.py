@@ -23,6 +23,7 @@ import msgspec
 
 from carp_common.documents.egress import Egress
 from carp_common.documents.schema import Document, read
+from carp_common.family import Family
 
 VIEW_FILE = "view.json"
 STATUS_FILE = "status.json"
@@ -183,8 +184,8 @@ class View(NamedTuple):
     """False if the agent's heartbeat has stopped, so that kube-proxy may know the pods better."""
     is_current: bool = True
     """False while the agent knows that it does not get the changes from the API server."""
-    draining_sizes: tuple[int, ...] = ()
-    """The address lengths of the families in which this node takes no new clients.
+    draining_families: tuple[Family, ...] = ()
+    """The families in which this node takes no new clients.
 
     The detour finds that out itself (``carp_detour.continuity``), so it is not in the file.
     """
@@ -205,7 +206,9 @@ class View(NamedTuple):
         always assumed for spread addresses. A virtual IP that is in no subnet of this node is
         omitted.
         """
-        internal_by_family = (self.node_addresses(length).get(self.node) for length in self.sizes())
+        internal_by_family = (
+            self.node_addresses(family).get(self.node) for family in self.families()
+        )
         internal = {packed(own) for own in internal_by_family if own}
         spread = {packed(address) for group in self.spread for address in group.addresses}
         sources = {}
@@ -229,12 +232,12 @@ class View(NamedTuple):
             if endpoint.host == host
         )
 
-    def sizes(self) -> set[int]:
-        """Return the address families of the virtual IPs, as address lengths (4 or 16 bytes)."""
-        return set(map(address_length, self.addresses))
+    def families(self) -> set[Family]:
+        """Return the address families of the virtual IPs."""
+        return set(map(Family.of, self.addresses))
 
-    def node_addresses(self, size: int) -> dict[str, str]:
-        """Map each node name to its first InternalIP that is ``size`` bytes long.
+    def node_addresses(self, family: Family) -> dict[str, str]:
+        """Map each node name to its first InternalIP of this family.
 
         Virtual IPs are skipped, because a kubelet may mistake one for an InternalIP.
         """
@@ -245,13 +248,8 @@ class View(NamedTuple):
         return {
             name: address
             for name, address in candidates
-            if address_length(address) == size and address not in virtual_ips
+            if Family.of(address) == family and address not in virtual_ips
         }
-
-
-def address_length(address: str) -> int:
-    """Return the length of an IP address in bytes: 4 for IPv4 and 16 for IPv6."""
-    return 16 if ":" in address else 4
 
 
 @lru_cache(2048)  # Each change of the view converts the same nodes and virtual IPs again.

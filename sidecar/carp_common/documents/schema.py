@@ -185,6 +185,8 @@ def _value_writer(annotated: inspect.Type) -> Callable[[Any], Any]:
         case inspect.StrType():
             longest = options["max"]
             return lambda text: str(text)[:longest]
+        case inspect.EnumType(cls=members) if issubclass(members, int):
+            return int
         case inspect.IntType():
             highest = options["max"]
             return lambda number: highest if number > highest else int(number)

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from ipaddress import ip_address
 from typing import NamedTuple
 
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.priorities import TICKLE_PRIORITY
@@ -65,15 +66,16 @@ def untrack() -> bytes:
 
 
 def send(
-    size: int, segments: Iterable[Segment], *, via: bytes = b"", with_syn: bool = False
+    family: Family, segments: Iterable[Segment], *, via: bytes = b"", with_syn: bool = False
 ) -> int:
-    """Send segments whose addresses have ``size`` bytes. Raises OSError.
+    """Send segments of one address family. Raises OSError.
 
     They take the route to ``via`` if that is given, and otherwise the route to their destination.
     Returns how many of them the firewall of this node has refused.
     """
-    family = socket.AF_INET if size == 4 else socket.AF_INET6
-    with socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW) as sock:
+    with socket.socket(
+        family.af, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW
+    ) as sock:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, TICKLE_PRIORITY)
         enlarge_buffers(sock, send=_BUFFER_BYTES)
         refused = 0

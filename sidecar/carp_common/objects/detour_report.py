@@ -21,6 +21,7 @@ from carp_common.documents.schema import (
     at_most,
     between,
 )
+from carp_common.family import Family
 from carp_common.status.codes import Code
 
 _FirstPort = Annotated[int, between(1, 65535), about("The first port of a block.")]
@@ -194,8 +195,8 @@ NO_DETOUR = DetourReport()
 class DetourFile(DetourReport):
     """The detour's status file, which has one more field for the agent alone."""
 
-    without_rules: Annotated[tuple[int, ...], at_most(2)] = ()
-    """The address families that lack the rules of kube-proxy, as address lengths (4 or 16).
+    without_rules: Annotated[tuple[Family, ...], at_most(2)] = ()
+    """The address families that lack the rules of kube-proxy.
 
     The agent may not read the firewall itself.
     """

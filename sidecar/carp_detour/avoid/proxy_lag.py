@@ -11,6 +11,7 @@ import time
 from ipaddress import ip_address
 
 from carp_common.documents.detour_view import Rank, SkipReason, View
+from carp_common.family import Family
 from carp_common.objects.detour_report import NO_DETOUR, DetourReport
 from carp_detour.avoid.proxy_pods import ProxyReader
 from carp_detour.kernel.access import LINUX, Kernel
@@ -86,7 +87,7 @@ def _expected_pods(view: View) -> dict[bytes, str]:
     services: dict[bytes, str] = {}
     for frontend in view.frontends:
         # Missing rules have a message of their own.
-        has_rules = len(frontend.address) not in view.draining_sizes
+        has_rules = Family.of(frontend.address) not in view.draining_families
         if not (frontend.external and has_rules) or frontend.skip_reason is SkipReason.UNKNOWN_ZONE:
             continue
         pods = [

@@ -16,6 +16,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from carp_common.family import Family
 from carp_common.kernel import nft_decoding as decode
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.legacy_iptables import legacy_rules, legacy_table
@@ -108,30 +109,30 @@ def pods_in_rules(netfilter: Netfilter, pods: frozenset[bytes]) -> frozenset[byt
     This can take seconds in a large cluster. Raises OSError.
     """
     found = set[bytes]()
-    for address_length, family in ((4, nft.IPV4), (16, nft.IPV6)):
+    for family in Family:
         by_last_word = defaultdict(list)
         for pod in pods:
-            if len(pod) == address_length:
+            if Family.of(pod) == family:
                 by_last_word[int.from_bytes(pod[-4:], sys.byteorder)].append(pod)
         last_words = set(by_last_word)
-        for chunk in _rule_chunks(netfilter, family) if last_words else ():
+        for chunk in _rule_chunks(netfilter, family.af) if last_words else ():
             for word in last_words.intersection(memoryview(chunk).cast("I")):
                 found.update(pod for pod in by_last_word[word] if pod in chunk)
     return frozenset(found)
 
 
-def _rule_chunks(netfilter: Netfilter, family: int) -> Iterator[bytes]:
+def _rule_chunks(netfilter: Netfilter, nft_family: int) -> Iterator[bytes]:
     """Yield the rules of the modes nftables, iptables-nft and iptables-legacy."""
-    own = nft.Table(family, "kube-proxy")
+    own = nft.Table(nft_family, "kube-proxy")
     if netfilter.finds(own.find()):
         yield from netfilter.dump(own.list_rules())
         for map_name in _maps_with_values(netfilter, own):
             with contextlib.suppress(FileNotFoundError):  # A sync has just replaced the map.
                 yield from netfilter.dump(own.list_elements(map_name))
-    nat = nft.Table(family, "nat")
+    nat = nft.Table(nft_family, "nat")
     if netfilter.finds(nat.find()):
         yield from (rule for rule in netfilter.dump(nat.list_rules()) if _ENDPOINT_CHAINS in rule)
-    for legacy in legacy_rules(family, legacy_table(family, "nat")):
+    for legacy in legacy_rules(nft_family, legacy_table(nft_family, "nat")):
         if legacy.chain.startswith(_ENDPOINT_CHAINS):
             yield legacy.encoded_target
 

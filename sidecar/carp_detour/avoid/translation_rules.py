@@ -34,6 +34,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 
 from carp_common.documents.detour_view import Frontend, FrontendKey
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
@@ -85,7 +86,7 @@ def build(
     messages = [*TABLE.remove(), TABLE.create(), *_hooks(cluster_ips=has_cluster_ips)]
     for version in ip.VERSIONS.values():
         of_version = [
-            frontend for frontend in frontends if len(frontend.address) == version.address.size
+            frontend for frontend in frontends if Family.of(frontend.address) == version.family
         ]
         if of_version:
             messages += _pod_maps(TABLE, version, of_version)
@@ -98,8 +99,10 @@ def translate_external(
     table: nft.Table, frontends: Sequence[Frontend], forward_mark: int
 ) -> Iterator[bytes]:
     """Fill the chains ``external`` and ``leaving`` of another table, for virtual IPs only."""
-    for length, version in ip.VERSIONS.items():
-        if of_version := [frontend for frontend in frontends if len(frontend.address) == length]:
+    for family, version in ip.VERSIONS.items():
+        if of_version := [
+            frontend for frontend in frontends if Family.of(frontend.address) == family
+        ]:
             yield from _pod_maps(table, version, of_version)
             yield from _translate(table, version, of_version, "", forward_mark)
 
@@ -320,7 +323,9 @@ def _dnat(version: ip.Version) -> bytes:
     """Translate the destination to the address and port in the register."""
     _, port = nft.registers(version.address, nft.PORT)
     target = number(_NAT_REG_ADDR_MIN, nft.REGISTER) + number(_NAT_REG_PROTO_MIN, port)
-    return expression("nat", number(_NAT_TYPE, _DNAT), number(_NAT_FAMILY, version.family), target)
+    return expression(
+        "nat", number(_NAT_TYPE, _DNAT), number(_NAT_FAMILY, version.nft_family), target
+    )
 
 
 def _source_ranges(

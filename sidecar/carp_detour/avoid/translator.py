@@ -8,6 +8,7 @@ import contextlib
 import time
 
 from carp_common.documents.detour_view import Frontend, View
+from carp_common.family import Family
 from carp_common.kernel import conntrack
 from carp_common.kernel.nft_decoding import read_elements
 from carp_common.objects.detour_report import DetourReport, SkippedService
@@ -101,9 +102,9 @@ class Translator:
 
     def _write(self, frontends: tuple[Frontend, ...], unbound: frozenset[Target]) -> None:
         if frontends and self._table.has((frontends, unbound)):
-            address_lengths = {len(frontend.address) for frontend in frontends}
+            families = {Family.of(frontend.address) for frontend in frontends}
             for lease in rules.leases():
-                lease.renew(self._netfilter, address_lengths)
+                lease.renew(self._netfilter, families)
         elif frontends:
             self._build(frontends, unbound)
         elif self._table.exists():

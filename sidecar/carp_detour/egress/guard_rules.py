@@ -15,6 +15,7 @@ from functools import lru_cache
 from ipaddress import ip_network
 from typing import NamedTuple
 
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
@@ -30,7 +31,7 @@ _IS_TCP = ip.is_protocol(socket.IPPROTO_TCP)
 # linux/netfilter/nf_tables.h
 _RT_DREG = 1
 _RT_KEY = 2
-_RT_NEXT_HOP = {4: 1, 16: 2}
+_RT_NEXT_HOP = {Family.IPV4: 1, Family.IPV6: 2}
 
 
 class Traffic(NamedTuple):
@@ -94,7 +95,7 @@ def build(
     """
     own_lease = lease(table)
     yield from own_lease.create()
-    yield from own_lease.grant([version.address.size])
+    yield from own_lease.grant([version.family])
     yield from _accept_inside(table, version, plan)
     yield from map(table.chain, ("guarded", "translated", "wait", "refuse"))
     if not guards:
@@ -128,7 +129,7 @@ def _accept_inside(table: nft.Table, version: ip.Version, plan: Plan) -> Iterato
     yield table.chain("accept-inside")
     # nft: ip daddr @inside accept
     yield table.rule("accept-inside", version.destination(), nft.lookup("inside"), ip.ACCEPT)
-    key = _RT_NEXT_HOP[version.address.size]
+    key = _RT_NEXT_HOP[version.family]
     next_hop = nft.expression("rt", nft.number(_RT_DREG, nft.REGISTER), nft.number(_RT_KEY, key))
     # nft: rt ip nexthop @inside accept
     yield table.rule("accept-inside", next_hop, nft.lookup("inside"), ip.ACCEPT)

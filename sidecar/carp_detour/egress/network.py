@@ -7,6 +7,7 @@ from functools import cache, lru_cache
 from ipaddress import ip_address, ip_network
 
 from carp_common.documents.detour_view import Subnet
+from carp_common.family import Family
 from carp_common.kernel.priorities import TICKLE_PRIORITY, TRACKED_PRIORITY
 from carp_common.kernel.routes import next_hop
 from carp_detour.egress import probes
@@ -15,7 +16,6 @@ from carp_detour.egress.probes import Answer, Way
 from carp_detour.kernel.uplink import find_uplink, local_addresses
 from carp_detour.liveness.probe_rules import FOREIGN
 
-_FAMILIES = {4: socket.AF_INET, 16: socket.AF_INET6}
 _MAX_WITNESSES = 3
 _NO_ROUTE = 0, b""
 
@@ -23,8 +23,8 @@ _NO_ROUTE = 0, b""
 class Network:
     """A snapshot of this node's addresses and routes, in the family of its InternalIP ``own``."""
 
-    def __init__(self, size: int, own: bytes, subnets: tuple[Subnet, ...]) -> None:
-        self._size = size
+    def __init__(self, family: Family, own: bytes, subnets: tuple[Subnet, ...]) -> None:
+        self._family = family
         self._own = own
         self._subnets = subnets
         self._addresses = local_addresses()
@@ -40,7 +40,7 @@ class Network:
         """
         if beside := self._subnets_containing(address):
             return self._devices_with({subnet.address for subnet in beside})
-        default, _ = self._route(FOREIGN[self._size])
+        default, _ = self._route(FOREIGN[self._family])
         return self._devices_with({self._own}) | ({default} if default else set())
 
     def leaves(self, destination: bytes, address: bytes, nodes: Container[bytes]) -> bool:
@@ -109,11 +109,11 @@ class Network:
         have returned lately.
         """
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
-        with socket.socket(_FAMILIES[self._size], kind, socket.IPPROTO_RAW) as sender:
+        with socket.socket(self._family.af, kind, socket.IPPROTO_RAW) as sender:
 
             def send(packet: bytes, neighbor: bytes, priority: bytes, device: int = 0) -> None:
                 sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, priority)
-                scope = (0, device) if self._size == 16 else ()
+                scope = (0, device) if self._family is Family.IPV6 else ()
                 with contextlib.suppress(OSError):  # It then counts as lost.
                     sender.sendto(packet, (str(ip_address(neighbor)), 0, *scope))
 
@@ -131,7 +131,7 @@ class Network:
     def _by_router(self, translation: Translation) -> Way:
         """Return the router that gets the translated packets as a probe target, if there is one."""
         address = translation.address
-        for host in (*map(_host_in, translation.destinations), FOREIGN[self._size], address):
+        for host in (*map(_host_in, translation.destinations), FOREIGN[self._family], address):
             device, neighbor = self._route(host, min(translation.pods))
             if neighbor != host and self._is_in_network(device, address):
                 return Way(router=neighbor, router_device=device)
@@ -164,4 +164,4 @@ def _host_in(text: str) -> bytes:
     """Return a representative address in a network, with which to look up the network's route."""
     network = ip_network(text)
     middle = network[network.num_addresses // 2].packed
-    return middle if network.prefixlen else FOREIGN[len(middle)]
+    return middle if network.prefixlen else FOREIGN[Family.of(middle)]

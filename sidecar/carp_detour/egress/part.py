@@ -9,8 +9,9 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from carp_common.documents.departure import DEPARTURE_FILE
-from carp_common.documents.detour_view import Subnet, View, address_length, packed
+from carp_common.documents.detour_view import Subnet, View, packed
 from carp_common.documents.egress import EgressReason
+from carp_common.family import Family
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.nft_decoding import read_elements
 from carp_common.objects.detour_report import DetourReport
@@ -64,8 +65,8 @@ class EgressPart:
         self._folder = folder
         self._kernel = kernel
         self._netfilter = kernel.connect()
-        self._tables = {size: _Table(self._netfilter, size) for size in rules.TABLES}
-        self._inputs: tuple[View, dict[int, Plan]] = View(""), {}
+        self._tables = {family: _Table(self._netfilter, family) for family in rules.TABLES}
+        self._inputs: tuple[View, dict[Family, Plan]] = View(""), {}
         self._peers = frozenset[str]()
         """The addresses of the other nodes whose detours answer."""
         self._own_addresses: list[str] = []
@@ -99,8 +100,8 @@ class EgressPart:
         view, plans = self._inputs
         reports = []
         for entry in view.egress:
-            size = address_length(entry.address)
-            if size in plans and (one := report(entry, plans[size], self._tables[size].seen)):
+            family = Family.of(entry.address)
+            if family in plans and (one := report(entry, plans[family], self._tables[family].seen)):
                 reports.append(one)
         return DetourReport(
             egress=tuple(reports),
@@ -133,16 +134,18 @@ class EgressPart:
         waits_s = []
         peers = [packed(address) for address in self._peers]
         # A pod may stop waiting once it is translated, so its other family has to be guarded first.
-        for size in sorted(self._tables, key=lambda one: one in plans and bool(plans[one].owners)):
-            table = self._tables[size]
+        for family in sorted(
+            self._tables, key=lambda one: one in plans and bool(plans[one].owners)
+        ):
+            table = self._tables[family]
             try:
-                if size in plans:
-                    waits_s.append(table.reconcile(plans[size], view.subnets, peers))
+                if family in plans:
+                    waits_s.append(table.reconcile(plans[family], view.subnets, peers))
                 else:
                     table.remove()
             except Exception as error:  # noqa: BLE001 - the next step tries again
                 problems.append(f"egress does not work: {error}")
-                table.refuse(plans[size].translations if size in plans else [], str(error))
+                table.refuse(plans[family].translations if family in plans else [], str(error))
                 waits_s.append(RENEW_S)
         with contextlib.suppress(OSError):  # The tables have reported the same error.
             addresses = (one for _, one in self._kernel.local_addresses())
@@ -154,13 +157,13 @@ class EgressPart:
 class _Table:
     """Reconciles the egress table of one address family in nftables. Its methods raise OSError."""
 
-    def __init__(self, netfilter: Netfilter, size: int) -> None:
+    def __init__(self, netfilter: Netfilter, family: Family) -> None:
         self.seen = Observations()
         """The results of the last step. Any thread may read this."""
         self._netfilter = netfilter
-        self._size = size
-        self._table = rules.TABLES[size]
-        self._features = Features(netfilter, size)
+        self._family = family
+        self._table = rules.TABLES[family]
+        self._features = Features(netfilter, family)
         self._proofs: Proofs | None = None
         self._in_kernel = KernelTable(netfilter, self._table)
         self._guard_only = KernelTable(netfilter, self._table)
@@ -192,8 +195,8 @@ class _Table:
         self.seen = Observations()
 
     def shorten_guard(self) -> None:
-        lease = self._guard_lease._replace(lasts_s=rules.LEASES[self._size].lasts_s)
-        self._netfilter.commit(lease.grant([self._size]))
+        lease = self._guard_lease._replace(lasts_s=rules.LEASES[self._family].lasts_s)
+        self._netfilter.commit(lease.grant([self._family]))
 
     def refuse(self, translations: list[Translation], message: str) -> None:
         """Report egress as unsupported on this node for these Services, with ``message``."""
@@ -205,7 +208,7 @@ class _Table:
 
         Returns the delay until the next call.
         """
-        network = Network(self._size, plan.own, subnets)
+        network = Network(self._family, plan.own, subnets)
         self.seen = self.seen._replace(held=network.held)
         if runs_cilium():
             raise OSError(_CILIUM)
@@ -276,8 +279,9 @@ class _Table:
         answers = defaultdict[tuple[bytes, int], set[Answer]](set)
         for answer in Answer:
             for key in read_elements(self._netfilter, self._table, answer.value):
-                port = int.from_bytes(key[self._size : self._size + 2])
-                answers[key[: self._size], port].add(answer)
+                port_at = self._family.address_bytes
+                port = int.from_bytes(key[port_at : port_at + 2])
+                answers[key[:port_at], port].add(answer)
         return answers
 
     def _write(
@@ -293,12 +297,12 @@ class _Table:
         try:
             local = rules.Local(active, self._features.copier(), is_strict, guards)
             if self._in_kernel.has((rules_only, local)):
-                for lease in (rules.LEASES[self._size], self._guard_lease):
-                    lease.renew(self._netfilter, [self._size])
+                for lease in (rules.LEASES[self._family], self._guard_lease):
+                    lease.renew(self._netfilter, [self._family])
                 return
             if not self._in_kernel.is_intact():
                 self._facts = None  # Without our rules, pods may have connected from the node.
-            self._in_kernel.write((rules_only, local), rules.build(self._size, plan, local))
+            self._in_kernel.write((rules_only, local), rules.build(self._family, plan, local))
         except OSError as error:
             needed = Feature.DUP, Feature.FIB, Feature.REJECT
             message = self._features.explain(error, *needed)
@@ -312,13 +316,13 @@ class _Table:
 
         It drops the packets, because the kernel may lack the option to refuse them.
         """
-        if read_elements(self._netfilter, self._table, rules.LEASES[self._size].name):
+        if read_elements(self._netfilter, self._table, rules.LEASES[self._family].name):
             return False
         guards = tuple(guard._replace(is_dropped=True) for guard in guards)
         if self._guard_only.has((plan, guards)):
-            self._guard_lease.renew(self._netfilter, [self._size])
+            self._guard_lease.renew(self._netfilter, [self._family])
         else:
-            self._guard_only.write((plan, guards), rules.build_guard(self._size, plan, guards))
+            self._guard_only.write((plan, guards), rules.build_guard(self._family, plan, guards))
         return True
 
     def _inherit_pods(self) -> None:

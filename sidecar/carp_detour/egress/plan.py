@@ -12,8 +12,9 @@ from itertools import pairwise
 from types import MappingProxyType
 from typing import NamedTuple
 
-from carp_common.documents.detour_view import View, address_length, packed
+from carp_common.documents.detour_view import View, packed
 from carp_common.documents.egress import Block, Egress, EgressReason
+from carp_common.family import Family
 from carp_common.objects.detour_report import EgressReport
 
 _network = lru_cache(8192)(ip_network)
@@ -139,11 +140,14 @@ class Observations(NamedTuple):
     ports: Mapping[tuple[str, bytes], PortReport] = MappingProxyType({})
 
 
-def plan_families(view: View) -> dict[int, Plan]:
-    """Return the plan of each address family that needs rules, by the length of its addresses."""
-    plans = {size: plan_egress(view, size) for size in {_size(entry) for entry in view.egress}}
+def plan_families(view: View) -> dict[Family, Plan]:
+    """Return the plan of each address family that needs rules, by family."""
+    plans = {
+        family: plan_egress(view, family)
+        for family in {Family.of(entry.address) for entry in view.egress}
+    }
     for entry in view.egress:
-        plan = plans[_size(entry)]
+        plan = plans[Family.of(entry.address)]
         is_family_used = plan.own or any("/" in text for text in plan.inside)
         if entry.has_address or entry.pods or not is_family_used:
             continue
@@ -151,12 +155,8 @@ def plan_families(view: View) -> dict[int, Plan]:
         pods = frozenset(pod for one in others if one.service == entry.service for pod in one.pods)
         if pods:
             plan.guards.append(_guard(view, entry, frozenset())._replace(other_pods=pods))
-    with_address = {_size(entry) for entry in view.egress if entry.has_address}
-    return {size: plan for size, plan in plans.items() if plan.guards or size in with_address}
-
-
-def _size(entry: Egress) -> int:
-    return address_length(entry.address)
+    with_address = {Family.of(entry.address) for entry in view.egress if entry.has_address}
+    return {family: plan for family, plan in plans.items() if plan.guards or family in with_address}
 
 
 def _guard(view: View, entry: Egress, pods: frozenset[bytes]) -> Guard:
@@ -169,11 +169,11 @@ def _guard(view: View, entry: Egress, pods: frozenset[bytes]) -> Guard:
     return Guard(entry.service, pods, entry.destinations, addresses, may_wait)
 
 
-def plan_egress(view: View, size: int) -> Plan:
-    """Compute this node's desired egress state for the addresses of ``size`` bytes (4 or 16)."""
-    entries = [entry for entry in view.egress if _size(entry) == size]
-    nodes = {name: packed(address) for name, address in view.node_addresses(size).items()}
-    inside = tuple(text for text in (*view.addresses, *view.inside) if address_length(text) == size)
+def plan_egress(view: View, family: Family) -> Plan:
+    """Compute this node's desired egress state in one family."""
+    entries = [entry for entry in view.egress if Family.of(entry.address) == family]
+    nodes = {name: packed(address) for name, address in view.node_addresses(family).items()}
+    inside = tuple(text for text in (*view.addresses, *view.inside) if Family.of(text) == family)
     internal = frozenset(nodes.values())
     hosts = internal.union(packed(text) for text in inside if "/" not in text)
     plan = Plan(nodes.get(view.node, b""), [], {}, {}, internal, hosts, inside, {}, [])

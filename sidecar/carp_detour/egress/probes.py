@@ -21,6 +21,7 @@ from enum import Enum
 from functools import lru_cache
 from typing import NamedTuple
 
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import ttls
 from carp_detour.liveness.probe_rules import FOREIGN
@@ -77,8 +78,8 @@ def for_witness(address: bytes, port: int, source_port: int = 0) -> dict[Answer,
     in a simultaneous open, which the sidecar's client list ignores.
     """
     ports = source_port or port, port
-    version = ip.VERSIONS[len(address)]
-    ends = address, FOREIGN[len(address)], ttls.EGRESS_WITNESS_PROBE
+    version = ip.VERSIONS[Family.of(address)]
+    ends = address, FOREIGN[Family.of(address)], ttls.EGRESS_WITNESS_PROBE
     syn = _TCP.pack(*ports, _HEADER_WITHOUT_OPTIONS, ip.SYN, _TCP_WINDOW)
     return {
         Answer.TCP: _packet(*ends, socket.IPPROTO_TCP, syn),
@@ -89,7 +90,7 @@ def for_witness(address: bytes, port: int, source_port: int = 0) -> dict[Answer,
 
 def for_router(address: bytes, port: int, router: bytes) -> bytes:
     """Return the IP packet of a ping to a router."""
-    version = ip.VERSIONS[len(address)]
+    version = ip.VERSIONS[Family.of(address)]
     request = _ECHO.pack(version.echo_request, port)
     return _packet(address, router, ttls.EGRESS_ROUTER_PROBE, version.icmp, request)
 

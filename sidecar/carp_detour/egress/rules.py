@@ -23,6 +23,7 @@ from functools import lru_cache, partial
 from typing import NamedTuple
 
 from carp_common.documents.egress_file import EGRESS_TABLE
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities, segments, ttls
@@ -34,10 +35,12 @@ from carp_detour.egress.proofs import ANSWER_LIFETIME_S
 from carp_detour.kernel.leases import Lease
 from carp_detour.liveness.probe_rules import FOREIGN
 
-TABLES = {size: nft.Table(version.family, EGRESS_TABLE) for size, version in ip.VERSIONS.items()}
+TABLES = {
+    family: nft.Table(version.nft_family, EGRESS_TABLE) for family, version in ip.VERSIONS.items()
+}
 _LEASE_S = 600
 """How long the rules work without a detour, whose next pod may have to pull its image."""
-LEASES = {size: Lease(table, "lease", _LEASE_S, b"carp-egr") for size, table in TABLES.items()}
+LEASES = {family: Lease(table, "lease", _LEASE_S, b"carp-egr") for family, table in TABLES.items()}
 PODS = "pods"
 PROVEN = "proven"
 """The nftables set of the egress addresses whose probes return.
@@ -51,8 +54,8 @@ _ECHO_PORT = (7).to_bytes(2)
 _ECHO_ID_AT = 4
 _TCP_CHECKSUM_AT = 16
 _FRAGMENT_AT = 6
-_QUOTED_PROTOCOL_AT = {4: 8 + 9, 16: 8 + 6}
-_QUOTED_TRANSPORT_AT = {4: 8 + 20, 16: 8 + 40}
+_QUOTED_PROTOCOL_AT = {Family.IPV4: 8 + 9, Family.IPV6: 8 + 6}
+_QUOTED_TRANSPORT_AT = {Family.IPV4: 8 + 20, Family.IPV6: 8 + 40}
 """Where an ICMP error has the transport header of the packet that caused it."""
 
 # linux/netfilter/nf_tables.h
@@ -90,21 +93,21 @@ class Local(NamedTuple):
     guards: Sequence[guard_rules.Guarded] = ()
 
 
-def build(size: int, plan: Plan, local: Local) -> list[bytes]:
-    """Return the messages that write the table for addresses of ``size`` bytes, with a new lease.
+def build(family: Family, plan: Plan, local: Local) -> list[bytes]:
+    """Return the messages that write the table for one family, with a new lease.
 
     Chains are flushed and not deleted, so that no packet slips through between old and new rules.
     """
-    table = TABLES[size]
-    version = ip.VERSIONS[size]
+    table = TABLES[family]
+    version = ip.VERSIONS[family]
     pods = {pod for one in local.active for pod in one.translation.pods}
     waiting = {pod for one in local.active if not one.is_complete for pod in one.translation.pods}
     addresses = {address for owners in plan.owners.values() for address in owners}
     return [
         table.create(),
         table.flush_rules(),
-        *LEASES[size].create(),
-        *LEASES[size].grant([size]),
+        *LEASES[family].create(),
+        *LEASES[family].grant([family]),
         *_set(table, PROVEN, version.address, {one.translation.address for one in local.active}),
         *_set(table, PODS, version.address, pods),
         *_set(table, "addresses", version.address, addresses),
@@ -120,10 +123,10 @@ def build(size: int, plan: Plan, local: Local) -> list[bytes]:
     ]
 
 
-def build_guard(size: int, plan: Plan, guards: Sequence[guard_rules.Guarded]) -> list[bytes]:
+def build_guard(family: Family, plan: Plan, guards: Sequence[guard_rules.Guarded]) -> list[bytes]:
     """Return the messages that write only the guard, for a kernel that refuses the other rules."""
-    table = TABLES[size]
-    rules = guard_rules.build(table, ip.VERSIONS[size], plan, guards)
+    table = TABLES[family]
+    rules = guard_rules.build(table, ip.VERSIONS[family], plan, guards)
     return [*table.remove(), table.create(), *rules]
 
 
@@ -137,7 +140,7 @@ def _translate(table: nft.Table, version: ip.Version, active: Sequence[Active]) 
     """Build the rules that translate the pods' connections, and let them pass the guard."""
     yield table.base_chain("sent", nft.POST_ROUTING, priorities.EGRESS_SNAT, kind="nat")
     yield from map(table.chain, ("leaving", "passing"))
-    is_chosen = version.source() + nft.lookup(PODS) + LEASES[version.address.size].holds()
+    is_chosen = version.source() + nft.lookup(PODS) + LEASES[version.family].holds()
     for has_ports in (_IS_TCP, _IS_UDP, version.is_icmp(version.echo_request)):
         # nft: meta l4proto tcp ip saddr @pods meta protocol @lease goto leaving
         yield table.rule("sent", has_ports, is_chosen, nft.goto("leaving"))
@@ -181,24 +184,26 @@ def _snat(version: ip.Version, address: bytes, ports: Ports) -> bytes:
 
 
 def _snat_from(version: ip.Version, registers: Mapping[int, int]) -> bytes:
-    attributes = {_NAT_TYPE: _NAT_SNAT, _NAT_FAMILY: version.family, **registers}
+    attributes = {_NAT_TYPE: _NAT_SNAT, _NAT_FAMILY: version.nft_family, **registers}
     return nft.expression("nat", *(nft.number(kind, value) for kind, value in attributes.items()))
 
 
 def _select_replies(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     """Build the rules that sort possible replies by protocol, so that their port can be read."""
-    size = version.address.size
+    family = version.family
     yield table.base_chain("received", nft.PRE_ROUTING, priorities.EGRESS_REPLIES)
-    yield from map(table.chain, ("unknown", *_port_offsets(size)))
+    yield from map(table.chain, ("unknown", *_port_offsets(family)))
     received = partial(table.rule, "received")
     is_pong = version.is_icmp(version.echo_reply)
     is_ours = version.destination() + nft.lookup("addresses")
     is_probe = (
-        nft.match(version.destination(), FOREIGN[size]) + version.source() + nft.lookup("addresses")
+        nft.match(version.destination(), FOREIGN[family])
+        + version.source()
+        + nft.lookup("addresses")
     )
     turn = _reflect(version) + version.set_ttl(ttls.EGRESS_PROBE_REPLY)
     kind = nft.meta(nft.META_PKTTYPE)
-    is_for_us = nft.match(kind, bytes([socket.PACKET_HOST])) + LEASES[size].holds()
+    is_for_us = nft.match(kind, bytes([socket.PACKET_HOST])) + LEASES[family].holds()
     # If this node had the block before, conntrack takes the probe of the new owner for its own.
     for is_tracked in (_IS_TCP, _IS_UDP):
         # nft: meta l4proto tcp ip daddr 192.0.0.8 ip saddr @addresses meta pkttype host
@@ -209,7 +214,7 @@ def _select_replies(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     #      ip daddr set ip saddr ip saddr set 192.0.0.8 ip ttl set 16
     yield received(is_probe, turn)
     # nft: ct state invalid,new ip daddr @addresses meta protocol @lease goto unknown
-    yield received(ip.is_new_or_invalid(), is_ours, LEASES[size].holds(), nft.goto("unknown"))
+    yield received(ip.is_new_or_invalid(), is_ours, LEASES[family].holds(), nft.goto("unknown"))
     if version is ip.IPV4:
         # A copy gets the flag "don't fragment", but the pod may have a smaller MTU than the node.
         # The newest kernels ignore this write, and tell the server that MTU instead.
@@ -234,30 +239,30 @@ def _select_replies(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
     for error in version.errors:
         # nft: icmp type ERROR goto by-quoted-port
         yield unknown(version.is_icmp(error), nft.goto("by-quoted-port"))
-    protocol = nft.payload(nft.TRANSPORT_HEADER, _QUOTED_PROTOCOL_AT[size], 1)
+    protocol = nft.payload(nft.TRANSPORT_HEADER, _QUOTED_PROTOCOL_AT[family], 1)
     quotes_ping = nft.match(protocol, bytes([version.icmp]))
     # nft: @th,136,8 0x1 goto by-quoted-id
     yield table.rule("by-quoted-port", quotes_ping, nft.goto("by-quoted-id"))
 
 
-def _port_offsets(size: int) -> dict[str, int]:
+def _port_offsets(family: Family) -> dict[str, int]:
     """Return, for each chain of replies, the header offset of the source port that a node chose."""
     return {
         "by-port": ip.DESTINATION_PORT_AT,
         "by-id": _ECHO_ID_AT,
-        "by-quoted-port": _QUOTED_TRANSPORT_AT[size] + ip.SOURCE_PORT_AT,
-        "by-quoted-id": _QUOTED_TRANSPORT_AT[size] + _ECHO_ID_AT,
+        "by-quoted-port": _QUOTED_TRANSPORT_AT[family] + ip.SOURCE_PORT_AT,
+        "by-quoted-id": _QUOTED_TRANSPORT_AT[family] + _ECHO_ID_AT,
     }
 
 
 def _reflect(version: ip.Version) -> bytes:
     """Return expressions that swap the addresses of a packet for the dummy address ``FOREIGN``."""
-    foreign = ip.constant(FOREIGN[version.address.size])
+    foreign = ip.constant(FOREIGN[version.family])
     return version.source() + version.store_destination() + foreign + version.store_source()
 
 
 def _is_from_foreign(version: ip.Version) -> bytes:
-    return nft.match(version.source(), FOREIGN[version.address.size])
+    return nft.match(version.source(), FOREIGN[version.family])
 
 
 def _exempt_services(
@@ -270,7 +275,7 @@ def _exempt_services(
     key = version.destination() + ip.load_port(ip.DESTINATION_PORT_AT, register)
     # nft: ip daddr . th dport @services accept
     yield table.rule("by-port", key, nft.lookup("services"), ip.ACCEPT)
-    quoted_port = ip.load_port(_QUOTED_TRANSPORT_AT[version.address.size])
+    quoted_port = ip.load_port(_QUOTED_TRANSPORT_AT[version.family])
     for address, port in sorted(pairs):
         is_service = nft.match(version.destination(), address) + nft.match(quoted_port, port)
         # nft: ip daddr ADDRESS @th,224,16 PORT accept
@@ -296,7 +301,7 @@ def _pass_to_owners(
         yield table.flush_set(name)
         yield from table.elements(name, elements)
         to_owner = version.destination() + nft.lookup(name, into=nft.VERDICT_REGISTER)
-        for chain, offset in _port_offsets(version.address.size).items():
+        for chain, offset in _port_offsets(version.family).items():
             # nft: th dport FIRST-LAST ip daddr vmap @owners-FIRST-LAST
             yield table.rule(chain, _has_port(offset, ports), to_owner)
 
@@ -309,10 +314,10 @@ def _has_port(offset: int, ports: Ports) -> bytes:
 
 @lru_cache(1024)
 def _pass_to(node: bytes, chain: str, copier: ip.Copier) -> tuple[bytes, ...]:
-    table = TABLES[len(node)]
+    table = TABLES[Family.of(node)]
     # The kernel copies a packet whatever its TTL is. Without this check, a packet would loop
     # forever between two nodes that briefly disagree about its owner.
-    is_alive = ip.VERSIONS[len(node)].has_ttl(1, ip.GREATER)
+    is_alive = ip.VERSIONS[Family.of(node)].has_ttl(1, ip.GREATER)
     return (
         table.chain(chain),
         # nft: ip ttl > 1 dup to NODE
@@ -323,7 +328,7 @@ def _pass_to(node: bytes, chain: str, copier: ip.Copier) -> tuple[bytes, ...]:
 
 
 def _send_probes(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
-    is_probe = nft.match(version.destination(), FOREIGN[version.address.size])
+    is_probe = nft.match(version.destination(), FOREIGN[version.family])
     yield table.base_chain("probing", nft.LOCAL_OUT, priorities.OWN_SEGMENTS)
     # nft: meta priority ca7b:0 notrack
     yield table.rule("probing", segments.untrack())
@@ -397,11 +402,11 @@ def _receive_own(table: nft.Table, version: ip.Version) -> Iterator[bytes]:
 def _answer_pods(
     table: nft.Table, version: ip.Version, pods: Iterable[bytes], copier: ip.Copier
 ) -> Iterator[bytes]:
-    size = version.address.size
+    family = version.family
     yield table.base_chain("asked", nft.PRE_ROUTING, priorities.EGRESS_ECHO)
     yield table.chain("echoes")
     is_for_echo = (
-        nft.match(version.destination(), FOREIGN[size])
+        nft.match(version.destination(), FOREIGN[family])
         + _IS_TCP
         + nft.match(ip.load_port(ip.DESTINATION_PORT_AT), _ECHO_PORT)
     )
@@ -413,7 +418,9 @@ def _answer_pods(
     )
     # nft: ip daddr 192.0.0.8 tcp dport 7 meta protocol @lease ip daddr set ip saddr
     #      ip saddr set 192.0.0.8 tcp dport set tcp sport tcp sport set 7 goto echo
-    yield table.rule("asked", is_for_echo, LEASES[size].holds(), exchange_ends, nft.goto("echoes"))
+    yield table.rule(
+        "asked", is_for_echo, LEASES[family].holds(), exchange_ends, nft.goto("echoes")
+    )
     for pod in sorted(pods):
         # nft: ip daddr POD dup to POD
         yield table.rule("echoes", nft.match(version.destination(), pod), ip.copy_to(pod, copier))

@@ -12,6 +12,7 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from carp_common.documents.detour_view import View, packed
+from carp_common.family import Family
 from carp_common.kernel import segments
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.objects.detour_report import NO_DETOUR, DetourReport
@@ -50,13 +51,12 @@ class Drainer:
         self._kernel = kernel
         self._netfilter = kernel.connect()
         self._tables = {
-            address_length: _RingTable(kernel, self._netfilter, address_length)
-            for address_length in ring_rules.TABLES
+            family: _RingTable(kernel, self._netfilter, family) for family in ring_rules.TABLES
         }
         self._counter = DrainingCounter(self._netfilter)
         self._inputs = View(""), HostSnapshot()
         self._planned = self._inputs
-        self._rings: dict[int, Ring] = {}
+        self._rings: dict[Family, Ring] = {}
         self._candidates = CandidateCache()
         self._services = frozenset[bytes]()
         self._shared_addresses = set[bytes]()
@@ -207,21 +207,21 @@ class Drainer:
         """Update the table of each address family, and return the error messages."""
         problems = []
         view, _ = self._planned
-        for address_length, table in self._tables.items():
+        for family, table in self._tables.items():
             in_use = (
                 address
                 for address in self._counter.in_use | local_vips
-                if len(address) == address_length
+                if Family.of(address) == family
             )
             claimed = claims.of_addresses(
-                in_use, (address for address in local_vips if len(address) == address_length)
+                in_use, (address for address in local_vips if Family.of(address) == family)
             )
-            claimed = claimed._replace(is_draining=address_length in view.draining_sizes)
+            claimed = claimed._replace(is_draining=family in view.draining_families)
             try:
-                table.reconcile(self._rings.get(address_length), claimed, addresses, now)
+                table.reconcile(self._rings.get(family), claimed, addresses, now)
             except OSError as error:
                 cause = table.features.explain(error, Feature.DUP, Feature.FIB)
-                version = 4 if address_length == 4 else 6
+                version = family.version
                 problems.append(
                     f"open connections over IPv{version} are reset in a move, because {cause}"
                 )
@@ -234,7 +234,7 @@ class Drainer:
         say that this node takes no new clients, because its host may be shutting down.
         """
         view, snapshot = self._inputs
-        self._planned = view._replace(draining_sizes=tuple(self._tables)), snapshot
+        self._planned = view._replace(draining_families=tuple(self._tables)), snapshot
         self._rings = _rings_of(view, snapshot, is_last=True)
         # If this fails, the existing rules are nearly as good.
         with contextlib.suppress(OSError):
@@ -243,11 +243,11 @@ class Drainer:
             self._reconcile_tables(addresses, local_vips, time.monotonic())
 
 
-def _rings_of(view: View, snapshot: HostSnapshot, *, is_last: bool = False) -> dict[int, Ring]:
+def _rings_of(view: View, snapshot: HostSnapshot, *, is_last: bool = False) -> dict[Family, Ring]:
     return {
-        address_length: ring
-        for address_length in view.sizes()
-        if (ring := ring_of(view, snapshot, address_length, is_last=is_last))
+        family: ring
+        for family in view.families()
+        if (ring := ring_of(view, snapshot, family, is_last=is_last))
     }
 
 
@@ -268,14 +268,14 @@ class _RingTable:
     All methods can raise OSError.
     """
 
-    def __init__(self, kernel: Kernel, netfilter: Netfilter, address_length: int) -> None:
+    def __init__(self, kernel: Kernel, netfilter: Netfilter, family: Family) -> None:
         self.ring: Ring | None = None
         """The ring that is in the kernel."""
-        self.features = Features(netfilter, address_length)
+        self.features = Features(netfilter, family)
         self._kernel = kernel
         self._netfilter = netfilter
-        self._address_length = address_length
-        self._table = KernelTable(netfilter, ring_rules.TABLES[address_length])
+        self._family = family
+        self._table = KernelTable(netfilter, ring_rules.TABLES[family])
         self._begin_at = math.inf
         self._test_firewall_at = 0.0
 
@@ -314,10 +314,10 @@ class _RingTable:
         ring = self.ring
         if ring is None:
             return
-        length = self._address_length
-        ring_rules.LEASES[length].renew(self._netfilter, [length])
+        family = self._family
+        ring_rules.LEASES[family].renew(self._netfilter, [family])
         if ring.awaited or ring.stranded:
-            ring_rules.AWAITING[length].renew(self._netfilter, [length])
+            ring_rules.AWAITING[family].renew(self._netfilter, [family])
         if ring.neighbor and now >= self._test_firewall_at:
             self._test_firewall(ring, ring.neighbor, now)
 
@@ -339,5 +339,5 @@ class _RingTable:
         without_ports = min(ring.services), 0, 0
         address, _, port = min(ring.ports, default=without_ports)
         segments.send(
-            self._address_length, [probe_rules.firewall_test_segment(address, port)], via=neighbor
+            self._family, [probe_rules.firewall_test_segment(address, port)], via=neighbor
         )

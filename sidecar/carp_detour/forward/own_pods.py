@@ -12,6 +12,7 @@ has caught up with a change, and do not masquerade.
 from collections.abc import Container, Sequence
 
 from carp_common.documents.detour_view import Frontend, FrontendKey
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities, ttls
@@ -147,6 +148,6 @@ class OwnPodsTable:
         if not frontends:
             self._table.remove()
         elif self._table.has(frontends):
-            LEASE.renew(self._netfilter, {len(frontend.address) for frontend in frontends})
+            LEASE.renew(self._netfilter, {Family.of(frontend.address) for frontend in frontends})
         else:
             self._table.write(frontends, build(frontends, forward_mark(self._netfilter)))

@@ -9,6 +9,7 @@ import errno
 import time
 from enum import Enum, auto
 
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
@@ -36,12 +37,12 @@ class Feature(Enum):
 
 
 class Features:
-    """Tests and caches the features for the family whose addresses have ``size`` bytes."""
+    """Tests and caches the features for one family."""
 
-    def __init__(self, netfilter: Netfilter, size: int) -> None:
+    def __init__(self, netfilter: Netfilter, family: Family) -> None:
         self._netfilter = netfilter
-        self._address_length = size
-        self._table = nft.Table(ip.VERSIONS[size].family, "kubecarp-trial")
+        self._family = family
+        self._table = nft.Table(ip.VERSIONS[family].nft_family, "kubecarp-trial")
         self._available = set[Feature]()
         self._missing_until: dict[Feature, float] = {}
 
@@ -105,13 +106,12 @@ class Features:
 
     def _test_rule(self, feature: Feature) -> bytes:
         """Return a rule that needs only this feature. No packet ever reaches it."""
-        any_gateway = bytes([1]) * self._address_length
+        any_gateway = bytes([1]) * self._family.address_bytes
         samples = {
             Feature.DUP: ip.copy_to(any_gateway, ip.Copier.DUP),
             Feature.TEE: ip.copy_to(any_gateway, ip.Copier.TEE),
             Feature.FIB: ip.is_local(),
-            Feature.HASH: ip.constant(any_gateway)
-            + ip.hashed(self._address_length, modulus=2, seed=0),
+            Feature.HASH: ip.constant(any_gateway) + ip.hashed(len(any_gateway), modulus=2, seed=0),
             Feature.REJECT: ip.RESET,
             Feature.LABELS: ip.has_label(0),
         }
@@ -122,7 +122,7 @@ class Features:
 
         Module names would mislead where the kernel was built without the modules.
         """
-        version = "IPV4" if self._address_length == 4 else "IPV6"
+        version = self._family.name
         options = {
             Feature.DUP: (
                 f"CONFIG_NFT_DUP_{version} (or CONFIG_NFT_COMPAT with "

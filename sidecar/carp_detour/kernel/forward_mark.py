@@ -19,14 +19,14 @@ _MARK_BYTES = 4
 
 def forward_mark(netfilter: Netfilter) -> int:
     """Return the mark, or 0 if kube-proxy has no such rule. Raises OSError."""
-    for family in (nft.IPV4, nft.IPV6):
-        if mark := _in_nftables(netfilter, family) or _in_legacy_iptables(family):
+    for nft_family in (nft.IPV4, nft.IPV6):
+        if mark := _in_nftables(netfilter, nft_family) or _in_legacy_iptables(nft_family):
             return int.from_bytes(mark, sys.byteorder)
     return 0
 
 
-def _in_nftables(netfilter: Netfilter, family: int) -> bytes | None:
-    request = nft.Table(family, "filter").list_rules(_CHAIN)
+def _in_nftables(netfilter: Netfilter, nft_family: int) -> bytes | None:
+    request = nft.Table(nft_family, "filter").list_rules(_CHAIN)
     commented = [rule for rule in netfilter.dump(request) if _COMMENT in rule]
     for rule in commented:
         for name, fields in decode.expressions(rule):
@@ -38,8 +38,8 @@ def _in_nftables(netfilter: Netfilter, family: int) -> bytes | None:
     return None
 
 
-def _in_legacy_iptables(family: int) -> bytes | None:
-    for rule in legacy_chain(family, legacy_table(family, "filter"), _CHAIN.encode()):
+def _in_legacy_iptables(nft_family: int) -> bytes | None:
+    for rule in legacy_chain(nft_family, legacy_table(nft_family, "filter"), _CHAIN.encode()):
         if _COMMENT in rule.encoded_matches:
             for data in rule.matches(b"mark"):
                 return data[:_MARK_BYTES]

@@ -13,6 +13,7 @@ import socket
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
@@ -24,14 +25,13 @@ _CHAIN = "renewing"
 _UDP_DATA_AT = 8
 _MAX_ELEMENTS = 16
 """The size of the set. An expired element takes up room until the kernel collects it."""
-_LOOPBACK = {4: "127.0.0.1", 16: "::1"}
+_LOOPBACK = {Family.IPV4: "127.0.0.1", Family.IPV6: "::1"}
 
 
 class Lease(NamedTuple):
     """A timeout in an nftables table, which disables the rules that depend on it when it expires.
 
-    It is granted separately for IPv4 and IPv6, and the parameter ``sizes`` lists these families by
-    the length of their addresses in bytes, 4 and 16.
+    It is granted separately for IPv4 and IPv6.
     """
 
     table: nft.Table
@@ -67,35 +67,36 @@ class Lease(NamedTuple):
         """Return an nftables match that succeeds only until the lease, a timeout, has expired."""
         return ip.LOAD_ETHER_TYPE + nft.lookup(self.name, inverted=inverted)
 
-    def grant(self, sizes: Iterable[int]) -> list[bytes]:
-        """Return the netlink messages that start the lease for the address families ``sizes``.
+    def grant(self, families: Iterable[Family]) -> list[bytes]:
+        """Return the netlink messages that start the lease for these address families.
 
         The lease of any other family ends, which disables the rules that depend on it.
         """
         lasts_ms = round(1000 * self.lasts_s)
-        elements = [nft.element(ip.VERSIONS[size].ether_type, lasts_ms=lasts_ms) for size in sizes]
+        elements = [
+            nft.element(ip.VERSIONS[family].ether_type, lasts_ms=lasts_ms) for family in families
+        ]
         return [self.table.flush_set(self.name), *self.table.elements(self.name, elements)]
 
-    def renew(self, netfilter: Netfilter, sizes: Iterable[int]) -> None:
+    def renew(self, netfilter: Netfilter, families: Iterable[Family]) -> None:
         """Extend the lease. Raises OSError.
 
         If the loopback interface lacks one of the families, this falls back to a transaction.
         """
-        sizes = list(sizes)
-        if not all(map(self._send, sizes)):
-            netfilter.commit(self.grant(sizes))
+        families = list(families)
+        if not all(map(self._send, families)):
+            netfilter.commit(self.grant(families))
 
-    def _send(self, address_length: int) -> bool:
+    def _send(self, family: Family) -> bool:
         """Send the renewal datagram, and return whether it was dropped, as the renewal rule does.
 
         The kernel reports the drop as EPERM.
         """
-        family = socket.AF_INET if address_length == 4 else socket.AF_INET6
         try:
-            with socket.socket(family, socket.SOCK_DGRAM) as sender:
+            with socket.socket(family.af, socket.SOCK_DGRAM) as sender:
                 # Without binding to the loopback address, the datagram might leave the node.
-                sender.bind((_LOOPBACK[address_length], 0))
-                sender.sendto(self.payload, (_LOOPBACK[address_length], RENEWAL_PORT))
+                sender.bind((_LOOPBACK[family], 0))
+                sender.sendto(self.payload, (_LOOPBACK[family], RENEWAL_PORT))
         except OSError as error:
             return isinstance(error, PermissionError)
         return False

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from carp_common.documents.detour_view import Subnet
+from carp_common.family import Family
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import ACK, CREATE, DUMP, attribute, attributes, request
 from carp_common.kernel.routes import next_hop
@@ -120,7 +121,7 @@ def find_uplink(own: bytes, addresses: Iterable[tuple[int, bytes]]) -> Uplink:
         _attribute(link, _IFLA_NAME).rstrip(b"\0").decode(errors="surrogateescape")
         for link in links
     ]
-    is_strict = len(own) == 4 and any(
+    is_strict = Family.of(own) is Family.IPV4 and any(
         max(_rp_filter("all"), _rp_filter(name)) == _STRICT_RP_FILTER for name in names
     )
     picks_up = _TCP_LOOSE.exists() and bool(int(_TCP_LOOSE.read_bytes()))
@@ -173,8 +174,8 @@ def find_neighbors(addresses: Iterable[bytes]) -> dict[bytes, Neighbor]:
     found = known()
     missing = devices.keys() - found.keys()
     for address in missing:
-        family = socket.AF_INET if len(address) == 4 else socket.AF_INET6
-        body = _NEW_NEIGHBOR.pack(family, devices[address], _NTF_USE) + attribute(_NDA_DST, address)
+        af = Family.of(address).af
+        body = _NEW_NEIGHBOR.pack(af, devices[address], _NTF_USE) + attribute(_NDA_DST, address)
         with contextlib.suppress(OSError):  # Its device has just gone.
             _query(RTM_NEWNEIGH, ACK | CREATE, body)
     return known() if missing else found

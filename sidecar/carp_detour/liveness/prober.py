@@ -17,6 +17,7 @@ import time
 from collections.abc import Callable
 
 from carp_common.documents.detour_view import View
+from carp_common.family import Family
 from carp_detour.liveness.bystanders import Bystanders
 from carp_detour.liveness.hosts import RESET_AFTER_S, DueProbes, HostMonitor, SteadyRound
 from carp_detour.liveness.probe_tracker import RING_PROBE, Probe, ProbeTracker
@@ -153,7 +154,7 @@ class HostProber:
     def _send_first_pings(self, view: View) -> None:
         """Let new hosts answer before they are reported, so that they are not briefly UNKNOWN."""
         others = [host for host in view.hosts if host.addresses and host.name != view.node]
-        own_addresses = (view.node_addresses(length).get(view.node) for length in (4, 16))
+        own_addresses = (view.node_addresses(family).get(view.node) for family in Family)
         self._pings.send_from([address for address in own_addresses if address])
         self._pings.keep_only({address for host in others for address in host.addresses})
         self._pings.send(host.addresses[0] for host in others)

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterable
 
 from carp_common.documents.detour_view import View, packed
+from carp_common.family import Family
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.objects.detour_report import DetourReport
@@ -45,10 +46,7 @@ class Resetter:
     def __init__(self, translator: Translator, kernel: Kernel = LINUX) -> None:
         self._translator = translator
         self._netfilter = kernel.connect()
-        self._tables = {
-            address_length: _ResetTable(self._netfilter, address_length)
-            for address_length in rules.TABLES
-        }
+        self._tables = {family: _ResetTable(self._netfilter, family) for family in rules.TABLES}
         self._view = View("")
         self._watched = frozenset[bytes]()
         self._problems: list[str] = []
@@ -71,14 +69,14 @@ class Resetter:
         """Bring the rules of both address families up to date."""
         problems = []
         lost = self._lost_connections()
-        for address_length, table in self._tables.items():
+        for family, table in self._tables.items():
             watched = frozenset(
-                address for address in self._watched if len(address) == address_length
+                address for address in self._watched if Family.of(address) == family
             )
             dead = frozenset(
                 target
                 for target in self._translator.plan.reset
-                if target.is_tcp and len(target.address) == address_length
+                if target.is_tcp and Family.of(target.address) == family
             )
             try:
                 table.reconcile(watched, dead)
@@ -128,13 +126,13 @@ class Resetter:
 class _ResetTable:
     """The nftables table of one address family. All methods can raise OSError."""
 
-    def __init__(self, netfilter: Netfilter, address_length: int) -> None:
-        self.features = Features(netfilter, address_length)
+    def __init__(self, netfilter: Netfilter, family: Family) -> None:
+        self.features = Features(netfilter, family)
         self.is_refused = False
         """Whether the firewall has refused the tickles of clients that are still to be reset."""
         self._netfilter = netfilter
-        self._address_length = address_length
-        self._table = KernelTable(netfilter, rules.TABLES[address_length])
+        self._family = family
+        self._table = KernelTable(netfilter, rules.TABLES[family])
         self._dead: frozenset[Target] | None = None
         """The targets whose connections the table resets, or None if that is unknown."""
         self._to_reset: dict[bytes, conntrack.Connection] = {}
@@ -156,12 +154,10 @@ class _ResetTable:
         if not self._table.has(watched):
             if not self._table.is_intact():
                 self._dead = None  # The marks have gone with the table.
-            self._table.write(watched, rules.build(self._address_length, watched))
+            self._table.write(watched, rules.build(self._family, watched))
         if self._to_reset:
-            rules.LEASES[self._address_length].renew(self._netfilter, [self._address_length])
-            self._delete_connections(
-                tickles.elements(self._netfilter, self._address_length, rules.ENDED)
-            )
+            rules.LEASES[self._family].renew(self._netfilter, [self._family])
+            self._delete_connections(tickles.elements(self._netfilter, self._family, rules.ENDED))
         if dead != self._dead:
             self._retry_s = _FIRST_RETRY_S
             self._reset(dead)
@@ -173,8 +169,8 @@ class _ResetTable:
     def wake(self, keys: list[bytes]) -> None:
         """Tickle the clients of these connections."""
         if keys:
-            segments = tickles.for_connections(self._netfilter, self._address_length, keys)
-            self.is_refused = tickles.wake(self._address_length, list(segments.values())) > 0
+            segments = tickles.for_connections(self._netfilter, self._family, keys)
+            self.is_refused = tickles.wake(self._family, list(segments.values())) > 0
 
     def _reset(self, dead: frozenset[Target]) -> None:
         connections = connections_to(self._netfilter, dead)
@@ -182,8 +178,8 @@ class _ResetTable:
         if dead != self._dead or not to_reset.keys() <= self._to_reset.keys():
             self._netfilter.commit(
                 [
-                    *rules.mark_for_reset(self._address_length, to_reset),
-                    *rules.renew(self._address_length),
+                    *rules.mark_for_reset(self._family, to_reset),
+                    *rules.renew(self._family),
                 ]
             )
         self._dead = dead

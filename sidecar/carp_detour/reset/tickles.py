@@ -8,6 +8,7 @@ import struct
 import threading
 from collections.abc import Iterable
 
+from carp_common.family import Family
 from carp_common.kernel import segments
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.nft_decoding import read_elements
@@ -30,54 +31,58 @@ The repetition has the flag SYN, with which Linux firewalls accept outdated or u
 _PORTS = struct.Struct("!H2xH2x")
 
 
-def waiting_clients(netfilter: Netfilter, size: int) -> dict[bytes, Segment]:
+def waiting_clients(netfilter: Netfilter, family: Family) -> dict[bytes, Segment]:
     """Build a keep-alive for each client that has sent data through this node in the last 10 min.
 
     The keys are those of ``waiting_rules.key_of``. Raises OSError.
     """
-    return for_connections(netfilter, size, elements(netfilter, size, waiting_rules.WAITING))
+    return for_connections(netfilter, family, elements(netfilter, family, waiting_rules.WAITING))
 
 
-def for_connections(netfilter: Netfilter, size: int, keys: Iterable[bytes]) -> dict[bytes, Segment]:
+def for_connections(
+    netfilter: Netfilter, family: Family, keys: Iterable[bytes]
+) -> dict[bytes, Segment]:
     """Build a keep-alive for each connection, with the sequence numbers that nftables recorded.
 
     ``keys`` come from ``waiting_rules.key_of``. Raises OSError.
     """
-    sequence_numbers = elements(netfilter, size, waiting_rules.NUMBERS)
-    ack_numbers = elements(netfilter, size, waiting_rules.ACK_NUMBERS)
+    sequence_numbers = elements(netfilter, family, waiting_rules.NUMBERS)
+    ack_numbers = elements(netfilter, family, waiting_rules.ACK_NUMBERS)
     tickles = {}
     for key in keys:
-        client, client_port, service, port = struct.unpack(f"!{size}sH2x{size}sH2x", key)
-        map_key = key if size == 4 else _PORTS.pack(client_port, port)
+        client, client_port, service, port = struct.unpack(
+            "!" + 2 * f"{family.address_bytes}sH2x", key
+        )
+        map_key = key if family is Family.IPV4 else _PORTS.pack(client_port, port)
         sent = int.from_bytes(sequence_numbers.get(map_key, b""))
         received = int.from_bytes(ack_numbers.get(map_key, b""))
         tickles[key] = segments.tickle((client, client_port), (service, port), sent, received)
     return tickles
 
 
-def wake(size: int, tickles: list[Segment]) -> int:
+def wake(family: Family, tickles: list[Segment]) -> int:
     """Send these keep-alives to their clients now, and once more a little later.
 
     Returns how many of them the firewall of this node has refused. Raises OSError.
     """
     if not tickles:
         return 0
-    refused = segments.send(size, tickles)
-    repetition = threading.Timer(_REPEAT_S, _repeat, (size, tickles))
+    refused = segments.send(family, tickles)
+    repetition = threading.Timer(_REPEAT_S, _repeat, (family, tickles))
     repetition.daemon = True
     repetition.start()
     return refused
 
 
-def _repeat(address_length: int, tickles: list[Segment]) -> None:
+def _repeat(family: Family, tickles: list[Segment]) -> None:
     # Errors are ignored, because a permanent one would have been raised by the first attempt.
     with contextlib.suppress(OSError):
-        segments.send(address_length, tickles, with_syn=True)
+        segments.send(family, tickles, with_syn=True)
 
 
-def elements(netfilter: Netfilter, size: int, name: str) -> dict[bytes, bytes]:
+def elements(netfilter: Netfilter, family: Family, name: str) -> dict[bytes, bytes]:
     """Return the keys and values of a set or map of ``waiting_rules.py``.
 
     The result is empty if the table does not exist. Raises OSError.
     """
-    return read_elements(netfilter, waiting_rules.TABLES[size], name)
+    return read_elements(netfilter, waiting_rules.TABLES[family], name)

@@ -25,6 +25,7 @@ import struct
 from collections.abc import Iterable, Iterator
 from functools import partial
 
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities, segments
@@ -32,7 +33,8 @@ from carp_common.kernel.conntrack import Connection
 from carp_detour.kernel.leases import Lease
 
 TABLES = {
-    size: nft.Table(version.family, "kubecarp-waiting") for size, version in ip.VERSIONS.items()
+    family: nft.Table(version.nft_family, "kubecarp-waiting")
+    for family, version in ip.VERSIONS.items()
 }
 # The names of sets and maps. The table survives a process that is killed, and the kernel refuses to
 # change the type of a set. The names "waiting", "numbers" and "lease" of version 0.3.0 therefore
@@ -46,7 +48,9 @@ LEASE_S = 5.0
 
 If this process hung, nothing else would stop the resets when the dead host is back.
 """
-LEASES = {size: Lease(table, "resetting", LEASE_S, b"carp-rst") for size, table in TABLES.items()}
+LEASES = {
+    family: Lease(table, "resetting", LEASE_S, b"carp-rst") for family, table in TABLES.items()
+}
 REMEMBER_S = 600.0
 _CLOSED_S = 0.7
 """How long a client stays in the sets after it has closed its connection."""
@@ -61,19 +65,19 @@ _FREE_REGISTER = 2
 """The register for the value of a map. The key fits into the register before it."""
 
 
-def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
+def build(family: Family, addresses: Iterable[bytes]) -> list[bytes]:
     """Return the netlink messages for a table that tracks and resets the clients of ``addresses``.
 
-    ``size`` is the length of the addresses in bytes. If the table exists already, it keeps the
+    If the table exists already, it keeps the
     clients that it has recorded.
     """
-    table = TABLES[size]
-    version = ip.VERSIONS[size]
+    table = TABLES[family]
+    version = ip.VERSIONS[family]
     messages = [
         table.create(),
         table.flush_rules(),
-        *_sets(table, size),
-        *LEASES[size].create(),
+        *_sets(table, family),
+        *LEASES[family].create(),
         table.flush_set("watched"),
     ]
     messages += table.elements("watched", [nft.element(address) for address in sorted(addresses)])
@@ -114,38 +118,38 @@ def build(size: int, addresses: Iterable[bytes]) -> list[bytes]:
             ip.constant(priorities.DEAD_POD_PRIORITY) + ip.set_meta(ip.META_PRIORITY),
         )
     )
-    return [*messages, *_client_rules(table, size), *_doomed_rules(table, size)]
+    return [*messages, *_client_rules(table, family), *_doomed_rules(table, family)]
 
 
-def _sets(table: nft.Table, address_length: int) -> Iterator[bytes]:
-    address = ip.VERSIONS[address_length].address
-    connection = ip.VERSIONS[address_length].connection_type
+def _sets(table: nft.Table, family: Family) -> Iterator[bytes]:
+    address = ip.VERSIONS[family].address
+    connection = ip.VERSIONS[family].connection_type
     dynamic = partial(table.set, flags=nft.TIMEOUT | nft.DYNAMIC, size=_MAX_WAITING)
     yield table.set("watched", address)
     yield dynamic("doomed", connection, size=_MAX_TO_RESET)
     yield from (dynamic(name, connection) for name in (WAITING, "tickled", ENDED))
     yield from (
-        dynamic(name, connection if address_length == 4 else nft.PORT.then(nft.PORT), nft.MARK)
+        dynamic(name, connection if family is Family.IPV4 else nft.PORT.then(nft.PORT), nft.MARK)
         for name in _NUMBERS_AT
     )
 
 
-def _client_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
+def _client_rules(table: nft.Table, family: Family) -> Iterator[bytes]:
     rule = partial(table.rule, "client", _IS_TCP)
-    client = ip.VERSIONS[address_length].connection()
+    client = ip.VERSIONS[family].connection()
     # nft: tcp flags psh REMEMBER(10m)
-    yield rule(ip.has_tcp_flags(ip.PSH), _remember(address_length, REMEMBER_S))
+    yield rule(ip.has_tcp_flags(ip.PSH), _remember(family, REMEMBER_S))
     is_closing = ip.has_tcp_flags(ip.FIN | ip.RST) + client + nft.lookup(WAITING)
     # nft: tcp flags fin,rst CLIENT @unanswered REMEMBER(700ms)
-    yield rule(is_closing, _remember(address_length, _CLOSED_S))
+    yield rule(is_closing, _remember(family, _CLOSED_S))
     # nft: CLIENT @doomed goto doomed-client
     yield rule(client, nft.lookup("doomed"), nft.goto("doomed-client"))
 
 
-def _doomed_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
+def _doomed_rules(table: nft.Table, family: Family) -> Iterator[bytes]:
     rule = partial(table.rule, "doomed-client", _IS_TCP)
-    client = ip.VERSIONS[address_length].connection()
-    has_lease = LEASES[address_length].holds()
+    client = ip.VERSIONS[family].connection()
+    has_lease = LEASES[family].holds()
     # A client may reuse its port for a new connection to a living pod.
     # nft: tcp flags syn delete @doomed { CLIENT } accept
     yield rule(ip.has_tcp_flags(ip.SYN), client, ip.delete_from_set("doomed"), ip.ACCEPT)
@@ -156,11 +160,11 @@ def _doomed_rules(table: nft.Table, address_length: int) -> Iterator[bytes]:
     yield rule(has_lease, ip.RESET)
 
 
-def _remember(address_length: int, lasts_s: float) -> bytes:
+def _remember(family: Family, lasts_s: float) -> bytes:
     """Return expressions that record a client and its TCP sequence numbers for ``lasts_s``."""
     add = partial(ip.add_to_set, lasts_s=lasts_s, longest_s=REMEMBER_S)
-    expressions = ip.VERSIONS[address_length].connection() + add(WAITING)
-    if address_length != 4:
+    expressions = ip.VERSIONS[family].connection() + add(WAITING)
+    if family != 4:
         first, last = nft.registers(nft.PORT, nft.PORT)
         expressions += ip.load_port(ip.SOURCE_PORT_AT, first)
         expressions += ip.load_port(ip.DESTINATION_PORT_AT, last)
@@ -176,15 +180,15 @@ def key_of(connection: Connection) -> bytes:
     return client + _PORT.pack(client_port) + service + _PORT.pack(port)
 
 
-def mark_for_reset(size: int, keys: Iterable[bytes]) -> list[bytes]:
+def mark_for_reset(family: Family, keys: Iterable[bytes]) -> list[bytes]:
     """Return the messages that mark exactly these connections to be reset.
 
     The marks have no timeout, and work for as long as the lease holds.
     """
     elements = [nft.element(key) for key in keys]
-    return [TABLES[size].flush_set("doomed"), *TABLES[size].elements("doomed", elements)]
+    return [TABLES[family].flush_set("doomed"), *TABLES[family].elements("doomed", elements)]
 
 
-def renew(size: int) -> list[bytes]:
+def renew(family: Family) -> list[bytes]:
     """Return the messages that start the lease, without which the rules reset no client."""
-    return LEASES[size].grant([size])
+    return LEASES[family].grant([family])

@@ -14,6 +14,7 @@ from carp_common.documents.control_requests import (
     WakeResult,
 )
 from carp_common.documents.detour_view import View, packed
+from carp_common.family import Family
 from carp_common.objects.detour_report import DetourReport
 from carp_common.runtime.control_connection import Connection
 from carp_detour.forward.drainer import Drainer
@@ -107,10 +108,10 @@ class Waker:
         return accepted
 
     def _wake_recent_clients(self, addresses: frozenset[bytes]) -> None:
-        for address_length in set(map(len, addresses)):
+        for family in set(map(Family.of, addresses)):
             with contextlib.closing(self._kernel.connect()) as netfilter:
-                recent = tickles.waiting_clients(netfilter, address_length).values()
-            if tickles.wake(address_length, [one for one in recent if one.source in addresses]):
+                recent = tickles.waiting_clients(netfilter, family).values()
+            if tickles.wake(family, [one for one in recent if one.source in addresses]):
                 self._report(tickles.REFUSED)
 
     def _report(self, problem: str) -> None:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from carp_common.family import Family
 from carp_protocol.errors import Problem
 from carp_protocol.settings.caveats import drains
 from carp_protocol.settings.config import GroupConfig
@@ -14,7 +15,7 @@ def draining_notes(groups: Sequence[GroupConfig]) -> Iterator[Problem]:
             continue
         from carp_sidecar.clients.draining import rule_order  # Only this needs Linux.
 
-        for size in sorted({len(address.packed) for address in group.addresses}):
-            if rule_order.leading_priority(size) is None:
-                message = rule_order.describe_conflict(size)
+        for family in sorted({Family.of(address.packed) for address in group.addresses}):
+            if rule_order.leading_priority(family) is None:
+                message = rule_order.describe_conflict(family)
                 yield Problem(f"group[{index}].drain_for", f"has no effect, because {message}")

@@ -8,14 +8,18 @@ import hashlib
 import socket
 from collections.abc import Iterator
 
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
 
 _FIRST_PORT = (1024).to_bytes(2)
 """No block has a lower port."""
-_PORT_UNREACHABLE = {4: 3, 16: 4}
-_QUOTED_PORT_AT = {4: 8 + 20 + ip.DESTINATION_PORT_AT, 16: 8 + 40 + ip.DESTINATION_PORT_AT}
+_PORT_UNREACHABLE = {Family.IPV4: 3, Family.IPV6: 4}
+_QUOTED_PORT_AT = {
+    Family.IPV4: 8 + 20 + ip.DESTINATION_PORT_AT,
+    Family.IPV6: 8 + 40 + ip.DESTINATION_PORT_AT,
+}
 
 
 def table_of(owner: str) -> nft.Table:
@@ -33,7 +37,7 @@ def rules(table: nft.Table, addresses: frozenset[bytes], limit_s: float) -> Iter
     lasts_ms = round(1000 * limit_s)
     yield table.create()
     yield table.base_chain("sent", nft.LOCAL_OUT, priorities.EGRESS_SILENCE)
-    for size, version in ip.VERSIONS.items():
+    for family, version in ip.VERSIONS.items():
         name = f"addresses{version.number}"
         elements = [nft.element(one, lasts_ms=lasts_ms) for one in version.select(addresses)]
         yield table.set(name, version.address, flags=nft.TIMEOUT)
@@ -48,11 +52,15 @@ def rules(table: nft.Table, addresses: frozenset[bytes], limit_s: float) -> Iter
         yield table.rule(
             "sent", is_from_address, is_bare_reset, _is_in_a_block(ip.SOURCE_PORT_AT), ip.DROP
         )
-        is_unreachable = version.is_icmp(version.errors[0]) + _has_code(_PORT_UNREACHABLE[size])
+        is_unreachable = version.is_icmp(version.errors[0]) + _has_code(_PORT_UNREACHABLE[family])
         # nft: ip saddr @addresses4 icmp type destination-unreachable icmp code 3
         #      @th,240,16 >= 1024 drop
         yield table.rule(
-            "sent", is_from_address, is_unreachable, _is_in_a_block(_QUOTED_PORT_AT[size]), ip.DROP
+            "sent",
+            is_from_address,
+            is_unreachable,
+            _is_in_a_block(_QUOTED_PORT_AT[family]),
+            ip.DROP,
         )
 
 

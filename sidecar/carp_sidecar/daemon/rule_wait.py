@@ -19,6 +19,7 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from carp_common.documents import egress_file
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
@@ -206,7 +207,7 @@ class EgressRules(AwaitedRules):
                 needed = egress_file.decode_untrusted(file.read(_MAX_FILE_BYTES))
         except FileNotFoundError:
             return frozenset()
-        return needed - _covered(egress_file.EGRESS_TABLE, "addresses", set(map(len, needed)))
+        return needed - _covered(egress_file.EGRESS_TABLE, "addresses", set(map(Family.of, needed)))
 
     async def _silence(self, addresses: frozenset[bytes]) -> None:
         def commit() -> None:
@@ -222,7 +223,7 @@ class EgressRules(AwaitedRules):
         self.lacking = addresses
 
 
-def _covered(table_name: str, set_name: str, address_lengths: set[int]) -> frozenset[bytes]:
+def _covered(table_name: str, set_name: str, families: set[Family]) -> frozenset[bytes]:
     """Return the addresses in an nftables set of the detour, or none if its lease has expired.
 
     Raises OSError. That is an InterruptedError if a concurrent transaction may have hidden some
@@ -230,8 +231,8 @@ def _covered(table_name: str, set_name: str, address_lengths: set[int]) -> froze
     """
     covered = set[bytes]()
     with contextlib.closing(Netfilter()) as netfilter:
-        for length in address_lengths:
-            table = nft.Table(ip.VERSIONS[length].family, table_name)
+        for length in families:
+            table = nft.Table(ip.VERSIONS[length].nft_family, table_name)
             if read_elements(netfilter, table, "lease"):
                 generation = netfilter.generation()
                 covered.update(read_elements(netfilter, table, set_name))
@@ -250,5 +251,5 @@ def _of_other_families(addresses: frozenset[bytes], covered: frozenset[bytes]) -
     ``covered`` contains the addresses that have rules. Only the versions are compared, because a
     Service may have been deleted while this host was down.
     """
-    lengths = set(map(len, covered))
-    return frozenset(address for address in addresses if len(address) not in lengths)
+    families = set(map(Family.of, covered))
+    return frozenset(address for address in addresses if Family.of(address) not in families)

@@ -7,6 +7,7 @@ closed NodePorts are dropped before kube-proxy translates them.
 
 from collections.abc import Iterator, Sequence
 
+from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities
@@ -87,7 +88,7 @@ def _node_ports(table: nft.Table, groups: Sequence[FencedGroup]) -> Iterator[byt
 def _node_ports_of_group(table: nft.Table, group: FencedGroup, chain: str) -> Iterator[bytes]:
     yield table.chain(chain)
     for address, protocol, ports in group.service_ports:
-        version = ip.VERSIONS[len(address.packed)]
+        version = ip.VERSIONS[Family.of(address.packed)]
         has_address = version.matches() + nft.match(version.destination(), address.packed)
         # ip daddr ADDRESS tcp dport 32400-32400 accept
         yield table.rule(chain, has_address, _has_port(protocol, ports), ip.ACCEPT)

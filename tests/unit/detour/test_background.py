@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from carp_common.documents.detour_view import Endpoint, Frontend, View, packed
+from carp_common.family import Family
 from carp_common.kernel import conntrack
 from carp_common.kernel import nft_encoding as nft
 from carp_common.runtime.logs import Log
@@ -73,7 +74,7 @@ def test_the_loop_gets_the_error_of_a_part_until_it_ends_and_the_next_part_runs(
 
 @pytest.mark.parametrize("generations, without_rules", [(itertools.count, ()), (lambda: itertools.repeat(0), (4,))])
 def test_rules_that_changed_during_the_check_do_not_count_as_missing(monkeypatch, generations, without_rules):
-    states = iter([ProxyState(), ProxyState("no rules", (4,))])
+    states = iter([ProxyState(), ProxyState("no rules", (Family.IPV4,))])
     monkeypatch.setattr(proxy_watch, "check_proxy", lambda *_: next(states))
     monkeypatch.setattr(proxy_watch, "_CHECK_S", 0)
     watch = proxy_watch.ProxyWatch(Mock(generation=Mock(side_effect=generations())), Log("error"))

@@ -5,6 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from carp_common.documents.detour_view import Host, SkipReason, View
+from carp_common.family import Family
 from carp_detour import proxy_watch
 from carp_detour.avoid.proxy_pods import ProxyReader, Search
 from carp_detour.kernel.proxy import ProxyState
@@ -41,7 +42,7 @@ SPREAD_FAULTS = {
     "filtered path": (with_probes(filtered=frozenset([C])), "ab", "ab", "abc"),
     "untested path": (with_probes(reached=HEALTHY.probes.reached - {C}), "ab", "ab", "abc"),
     "draining node": (with_probes(claims={C: Claims(is_draining=True)}), "ab", "ab", "abc"),
-    "draining master": ({"draining_sizes": (16,)}, "abc", "abc", "bc"),
+    "draining master": ({"draining_families": (16,)}, "abc", "abc", "bc"),
     "lost pod": ({"ports": ports("bc")}, "bc", "abc", "bc"),
     "lost local pod": ({"ports": ports("bc", policy_local=True)}, "bc", "bc", "bc"),
     "too many pods": ({"ports": ports("", policy_local=True, skip_reason=SkipReason.TOO_LARGE)}, "a", "a", "a"),
@@ -71,7 +72,7 @@ def test_every_client_returns_to_its_node_when_a_fault_ends(monkeypatch, fault):
     assert spread_state(master, {}) == before
 
 
-ON, MISSING, IPVS = ProxyState(), ProxyState("no rules", (4,)), ProxyState("IPVS")
+ON, MISSING, IPVS = ProxyState(), ProxyState("no rules", (Family.IPV4,)), ProxyState("IPVS")
 IS_ON = "the detour is on"
 
 
@@ -112,4 +113,4 @@ def test_the_detour_follows_kube_proxy_both_ways_and_logs_each_change_once(monke
         watch.refresh(view)
         assert watch.support == (*known, is_on)
         assert [call.args[0] for call in log.info.mock_calls] == ([message] if message else [])
-    check.assert_called_with(node.netfilter, view.sizes(), [4])
+    check.assert_called_with(node.netfilter, view.families(), [4])

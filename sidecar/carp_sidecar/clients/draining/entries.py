@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
+from carp_common.family import Family
 from carp_common.kernel import conntrack
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
@@ -58,7 +59,7 @@ def entries_at(
 
 def has_services(kernel: Netfilter, address: bytes) -> bool:
     """Return whether the detour forwards packets for this address between the nodes."""
-    ring = nft.Table(ip.VERSIONS[len(address)].family, RING_TABLE)
+    ring = nft.Table(ip.VERSIONS[Family.of(address)].nft_family, RING_TABLE)
     return kernel.finds(ring.find_elements("services", [address]))
 
 

@@ -11,13 +11,13 @@ We encode the rules by hand, because pyroute2 would need a second for those of 2
 """
 
 import math
-import socket
 import struct
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from ipaddress import IPv4Address
 from typing import NamedTuple
 
+from carp_common.family import Family
 from carp_common.kernel import route_messages as rt
 from carp_common.kernel.ip_rules import LOOPBACK_INDEX
 from carp_common.kernel.netlink import ACK, CREATE, attribute, request
@@ -28,7 +28,6 @@ from carp_sidecar.clients.draining.state import Served
 from carp_sidecar.kernel.requests import encode_address_del, encode_loopback_add
 
 TABLE = DRAINING_MARK
-FAMILIES = {4: socket.AF_INET, 16: socket.AF_INET6}
 _LIFETIME_MARGIN_S = 60
 _LONGEST_LIFETIME_S = 2**31
 
@@ -52,32 +51,32 @@ class Requests(NamedTuple):
 
 
 def requests_for(
-    served: Iterable[Served], priorities: Mapping[int, int] | None = None
+    served: Iterable[Served], priorities: Mapping[Family, int] | None = None
 ) -> frozenset[Requests]:
     """Return the netlink requests for the routes and policy rules of the drained addresses.
 
-    ``priorities`` has the priority of the rules for each address length (``rule_order.py``).
+    ``priorities`` has the priority of the rules for each family (``rule_order.py``).
     """
     requests = set()
     for one in served:
-        size = len(one.addresses[0])
-        priority = (priorities or {}).get(size, RULE_PRIORITY)
-        requests.add(_rule_for_mark(size, priority))
+        family = Family.of(one.addresses[0])
+        priority = (priorities or {}).get(family, RULE_PRIORITY)
+        requests.add(_rule_for_mark(family, priority))
         for address in one.addresses:
             requests.add(_rule_for_own_clients(address, priority))
             requests.add(_for_address(address, one.lasts_s))
     return frozenset(requests)
 
 
-def _rule_for_mark(size: int, priority: int) -> Requests:
-    header = HEADER.pack(FAMILIES[size], 0, 0, 0, 0, _TO_TABLE)
+def _rule_for_mark(family: Family, priority: int) -> Requests:
+    header = HEADER.pack(family.af, 0, 0, 0, 0, _TO_TABLE)
     return _rule(header + attribute(_FWMARK, _NUMBER.pack(DRAINING_MARK)), priority)
 
 
 @lru_cache(maxsize=1024)
 def _rule_for_own_clients(address: bytes, priority: int) -> Requests:
     bits = 8 * len(address)
-    header = HEADER.pack(FAMILIES[len(address)], bits, bits, 0, 0, _TO_TABLE)
+    header = HEADER.pack(Family.of(address).af, bits, bits, 0, 0, _TO_TABLE)
     return _rule(header + attribute(rt.RTA_DST, address) + attribute(rt.RTA_SRC, address), priority)
 
 
@@ -107,9 +106,9 @@ def _rule(selector: bytes, priority: int) -> Requests:
 
 
 def _local_route(address: bytes, table: int, protocol: int) -> bytes:
-    family = FAMILIES[len(address)]
+    af = Family.of(address).af
     return (
-        HEADER.pack(family, 8 * len(address), 0, protocol, rt.RT_SCOPE_HOST, rt.RTN_LOCAL)
+        HEADER.pack(af, 8 * len(address), 0, protocol, rt.RT_SCOPE_HOST, rt.RTN_LOCAL)
         + attribute(rt.RTA_DST, address)
         + attribute(rt.RTA_OIF, _NUMBER.pack(LOOPBACK_INDEX))
         + attribute(TABLE_NUMBER, _NUMBER.pack(table))

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping
 
+from carp_common.family import Family
 from carp_common.kernel import nft_encoding as nft
 from carp_sidecar.clients.draining.census import Census
 from carp_sidecar.clients.draining.drain import Shared
@@ -20,7 +21,7 @@ class Draining:
     """
 
     def __init__(
-        self, tables: Mapping[int, nft.Table], record: Callable[[tuple[bytes, ...]], None]
+        self, tables: Mapping[Family, nft.Table], record: Callable[[tuple[bytes, ...]], None]
     ) -> None:
         self.kernel = DrainKernel(tables, record)
         self._shared = Shared(self.kernel, Census(), Prober(tables), set())

@@ -25,13 +25,14 @@ import functools
 from enum import Enum, auto
 from pathlib import Path
 
+from carp_common.family import Family
 from carp_common.kernel.conntrack import Connection
 from carp_common.kernel.ip_rules import LOOPBACK_INDEX
 from carp_common.kernel.routes import next_hop
 
 _FORWARDING = {
-    4: Path("/proc/sys/net/ipv4/ip_forward"),
-    16: Path("/proc/sys/net/ipv6/conf/all/forwarding"),
+    Family.IPV4: Path("/proc/sys/net/ipv4/ip_forward"),
+    Family.IPV6: Path("/proc/sys/net/ipv6/conf/all/forwarding"),
 }
 
 
@@ -93,5 +94,5 @@ def _device_of(address: bytes) -> int | None:
     return None
 
 
-def _forwards(size: int) -> bool:
-    return _FORWARDING[size].read_text().strip() != "0"
+def _forwards(family: Family) -> bool:
+    return _FORWARDING[family].read_text().strip() != "0"

@@ -24,7 +24,7 @@ from carp_common.kernel import priorities
 from carp_sidecar.clients.table import MAX_CONNECTIONS
 
 REPORTED_BYTES = {4: 20 + 16, 16: 40 + 16}
-"""How many bytes of a packet are reported, by the length of its addresses in bytes.
+"""How many bytes of a packet are reported, by family.
 
 They cover the IP header, and the TCP header up to its flags.
 """
@@ -51,10 +51,10 @@ class Rules:
         digest = hashlib.sha256(owner.encode()).hexdigest()[:8]
         self._table = nft.Table(nft.INET, f"kubecarp-clients-{digest}")
         self.draining_tables = {
-            size: nft.Table(version.family, f"kubecarp-draining-{digest}")
-            for size, version in ip.VERSIONS.items()
+            family: nft.Table(version.nft_family, f"kubecarp-draining-{digest}")
+            for family, version in ip.VERSIONS.items()
         }
-        """The tables of ``draining``, by the length of an address."""
+        """The tables of ``draining``, by family."""
         self.obsolete = list(self.draining_tables.values())
         """The tables that an earlier run may have left, and that nothing in this one replaces."""
 
@@ -111,7 +111,7 @@ class Rules:
         is_tcp = version.matches() + ip.is_protocol(socket.IPPROTO_TCP)
         client = version.connection()
         to_client = version.connection(is_reversed=True)
-        report = _log(log_group, REPORTED_BYTES[version.address.size])
+        report = _log(log_group, REPORTED_BYTES[version.family])
         note_end = ip.add_to_set(reported, _CLOSING_S)
         is_end = ip.has_tcp_flags(ip.FIN | ip.RST)
 

@@ -17,6 +17,7 @@ from carp_agent.view.backends import Backend, backends_of
 from carp_agent.view.services import network_problem
 from carp_common.documents.detour_view import Endpoint, Frontend, Rank
 from carp_common.documents.schema import read
+from carp_common.family import Family
 from carp_common.objects import k8s
 from carp_detour.kernel import proxy
 from carp_operator.api.names import CORDON_DEMOTION, MAINTENANCE_DEMOTION
@@ -224,6 +225,8 @@ def test_missing_rules_are_a_fault_only_if_kube_proxy_should_have_written_them(
     monkeypatch.setattr(proxy, "legacy_table", lambda *_: b"")
     monkeypatch.setattr(kube_proxy, "writes_rules", partial(kube_proxy.writes_rules, kube_proxy_port))
     agent.reporter.receive_kube_proxy(kube_proxy_port, needs_ipv6=False)
-    agent.detour.without_rules = frozenset(proxy.check_proxy(Mock(finds=lambda _: False), [family]).without_rules)
+    agent.detour.without_rules = frozenset(
+        proxy.check_proxy(Mock(finds=lambda _: False), [Family(family)]).without_rules
+    )
     agent.view.backends = {VIP: frozenset([host_network(LOCAL)])}
     assert list(agent.faults_at(0, 10)) == faulty

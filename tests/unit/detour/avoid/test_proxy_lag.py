@@ -34,9 +34,9 @@ class Proxy(Node):
         self.sought = pods
         return search(pods, self.pods, self.is_complete) if pods else None
 
-    def message_after(self, seconds, web=WEB, draining_sizes=(), **fields):
+    def message_after(self, seconds, web=WEB, draining_families=(), **fields):
         view = decode_untrusted(encode(View("a", frontends=(web,), **fields)))
-        self.part.update(view._replace(draining_sizes=draining_sizes), alive())
+        self.part.update(view._replace(draining_families=draining_families), alive())
         self.run(seconds)
         self.part.renew()
         return write(self.part.status()).get("outdatedProxy", "")
@@ -58,7 +58,7 @@ def test_a_pod_is_named_after_twenty_seconds_and_no_longer_sought_once_it_is_the
 @pytest.mark.parametrize(
     "fields",
     [
-        {"draining_sizes": (4,)},
+        {"draining_families": (4,)},
         {"web": WEB._replace(policy_local=True)},
         {"web": WEB._replace(skip_reason=SkipReason.UNKNOWN_ZONE)},
         {"web": WEB._replace(endpoints=(KNOWN._replace(rank=Rank.SAME_ZONE), NEW))},

@@ -6,6 +6,7 @@ import pytest
 
 from carp_common.documents.detour_view import Host, View, decode_untrusted, encode, packed
 from carp_common.documents.egress import Block, Egress
+from carp_common.family import Family
 from carp_detour.egress.outdated import Flow, is_outdated
 from carp_detour.egress.plan import Observations, Ports, plan_egress, plan_families, report
 from carp_detour.egress.ports import Peak, Shares, Usage, desired_ports, has_changed, percent_of
@@ -70,7 +71,7 @@ def test_the_family_that_a_service_lacks_is_guarded_only_in_a_cluster_that_has_i
     on_the_node = WEB._replace(pods=(*WEB.pods, "10.0.0.1"))
     plans = plan_families(View("a", HOSTS, egress=(on_the_node, lacking), inside=inside))
     assert plans.keys() == sizes
-    assert not inside or [guard.other_pods for guard in plans[16].guards] == [{packed("10.244.0.2")}]
+    assert not inside or [guard.other_pods for guard in plans[Family.IPV6].guards] == [{packed("10.244.0.2")}]
 
 
 def test_a_node_without_pods_passes_replies_and_reports_only_as_master():

@@ -225,7 +225,7 @@ def test_a_node_does_not_forget_which_of_the_two_is_out_of_date(master, monkeypa
 @pytest.mark.parametrize("flag, reason", [("is_draining", "Draining"), ("misses_acks", "Filtered")])
 def test_a_node_can_refuse_slots_in_its_replies_and_so_can_the_master(master, flag, reason):
     probes = HEALTHY.probes._replace(claims={NODES["c"][0]: Claims(**{flag: True})})
-    master.show(frontend(), snapshot=HEALTHY._replace(probes=probes), draining_sizes=(4,))
+    master.show(frontend(), snapshot=HEALTHY._replace(probes=probes), draining_families=(4,))
     assert set(master.owners(frontend())) == {"b"}
     assert [node.get("reason") for node in master.report["nodes"]] == [None, "Draining", reason]
 

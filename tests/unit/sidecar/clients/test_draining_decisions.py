@@ -10,6 +10,7 @@ from ipaddress import ip_address
 
 import pytest
 
+from carp_common.family import Family
 from carp_common.kernel import conntrack
 from carp_sidecar.clients.draining import census, prober, rules, shared_scan, stale
 from carp_sidecar.clients.draining.census import Connections
@@ -772,7 +773,7 @@ async def test_one_round_sends_the_probes_that_have_a_master_and_tells_each_whet
         Probe(local, container, own, master),
         Probe(lost, lost, own, master),
     ]
-    rounds = prober.Prober({4: "table"})
+    rounds = prober.Prober({Family.IPV4: "table"})
     assert await asyncio.gather(*map(rounds.returns, probes)) == [False, True, True, False]
     rounds.close()
     assert asyncio.get_running_loop().time() == pytest.approx(REPEAT_S, abs=0.01)

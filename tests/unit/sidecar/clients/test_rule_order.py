@@ -2,6 +2,7 @@
 
 import pytest
 
+from carp_common.family import Family
 from carp_common.kernel.route_messages import RT_TABLE_LOCAL
 from carp_protocol.settings.routes import RULE_PRIORITY
 from carp_sidecar.clients.draining import routes, rule_order
@@ -23,9 +24,9 @@ MAIN = (32766, 254)
 )
 def test_the_priority_precedes_all_rules_but_the_local_table_and_our_own(monkeypatch, rules, priority):
     monkeypatch.setattr(rule_order, "policy_rules", lambda _: rules)
-    assert rule_order.leading_priority(4) == priority
+    assert rule_order.leading_priority(Family.IPV4) == priority
 
 
-@pytest.mark.parametrize("size, command", [(4, "`ip rule`"), (16, "`ip -6 rule`")])
-def test_a_conflict_names_the_command_that_shows_the_rule(size, command):
-    assert command in rule_order.describe_conflict(size)
+@pytest.mark.parametrize("family, command", [(Family.IPV4, "`ip rule`"), (Family.IPV6, "`ip -6 rule`")])
+def test_a_conflict_names_the_command_that_shows_the_rule(family, command):
+    assert command in rule_order.describe_conflict(family)
