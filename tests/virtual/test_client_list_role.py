@@ -6,7 +6,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from carp_common.status.notes import Level, notes_of
+from carp_common.status.notes import notes_of
+from carp_common.status.severity import Severity
 from carp_sidecar.clients.draining import service as draining_service
 from carp_sidecar.clients.draining.census import Connections
 from carp_sidecar.kernel.requests import encode_address_del
@@ -266,7 +267,7 @@ def test_the_status_follows_a_draining_from_the_handover_to_the_last_connection(
         monkeypatch.setattr(draining_service, name, lambda *_: host_io)
 
     def shown(host):
-        notes = [note.summary for note in notes_of(host.group()) if note.level is Level.INFO]
+        notes = [note.summary for note in notes_of(host.group()) if note.severity is Severity.INFO]
         return host.group()["draining"]["state"], host.group()["draining"]["connections"], notes
 
     a, b = world.start_group(2, drain_for="1m")

@@ -14,10 +14,11 @@ from typing import Any, NamedTuple
 from carp_common.objects import k8s
 from carp_common.objects.group import outage_of
 from carp_common.runtime.enumerations import join_names
+from carp_common.status.severity import Severity
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.service import Service
 from carp_operator.cli.checks.share_checks import TIMEOUT_S, Trial, try_shares
-from carp_operator.cli.health.findings import Finding, Level
+from carp_operator.cli.health.findings import Finding
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.text import listed
 from carp_operator.groups.doubts import unheard_members
@@ -79,15 +80,17 @@ def check_services(
                 + _spread_hint(target, error, policies_of)
             )
             message = f"{target} {result} from this computer; {cause}"
-            findings.append(Finding(Level.NOTE, target.service.key, message))
+            findings.append(Finding(Severity.INFO, target.service.key, message))
         elif any(trial.errors):
-            findings.append(Finding(Level.NOTE, target.service.key, _partly_failing(target, trial)))
+            findings.append(
+                Finding(Severity.INFO, target.service.key, _partly_failing(target, trial))
+            )
     if answered and (node := _own_node(snapshot)):
         message = (
             "this computer is that node, whose kube-proxy leads straight to the pods; to test the "
             "addresses, run this command on a computer outside the cluster"
         )
-        findings.append(Finding(Level.NOTE, node, message))
+        findings.append(Finding(Severity.INFO, node, message))
     return answered, findings
 
 

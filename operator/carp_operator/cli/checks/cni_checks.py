@@ -15,9 +15,10 @@ from typing import Any
 
 from carp_common.documents.schema import salvage
 from carp_common.objects import k8s
+from carp_common.status.severity import Severity
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.node_addresses import CALICO_REMEDY
-from carp_operator.cli.health.findings import Finding, Level
+from carp_operator.cli.health.findings import Finding
 from carp_operator.cli.model.snapshot import GroupSnapshot
 from carp_operator.cli.text import listed
 from carp_protocol.settings.config import MacAddress, PeerMode
@@ -39,7 +40,9 @@ def check_nodes(
         for detected in node.detected:
             if detected.address in virtual:
                 is_own = carp_node is not None and carp_node.has_own(detected.address)
-                yield Finding(Level.DOWN, node.name, detected.complaint(node.name, is_own=is_own))
+                yield Finding(
+                    Severity.ERROR, node.name, detected.complaint(node.name, is_own=is_own)
+                )
 
 
 def check_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
@@ -53,7 +56,7 @@ def check_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
             "IPVS without strictARP lets several nodes answer ARP for the address of a Service; "
             "set `strictARP: true` in the ConfigMap kube-proxy, and restart its pods"
         )
-        yield Finding(Level.LOOK, "kube-proxy", message)
+        yield Finding(Severity.WARNING, "kube-proxy", message)
 
 
 def check_calico(
@@ -78,7 +81,7 @@ def check_calico(
             _misleads_calico(method, group, address) for group, address in addresses
         ):
             yield Finding(
-                Level.LOOK,
+                Severity.WARNING,
                 "Calico",
                 f"with {method}, it can take a wrong address as that of a node; {CALICO_REMEDY}",
             )
@@ -136,7 +139,7 @@ def check_host_endpoints(
             "so its policies do not protect addresses with a virtual MAC"
         )
         yield Finding(
-            Level.LOOK,
+            Severity.WARNING,
             "Calico",
             f'{problem}; set `interfaceName: "*"` in it, or `macAddress: Interface` in the groups',
         )
@@ -164,7 +167,7 @@ def check_cilium(
             problem = "host policies protect a virtual MAC only a moment after a takeover"
             yield _cilium_finding(
                 f"{problem}; `hostPorts: Closed` and `macAddress: Interface` leave no such gap",
-                Level.NOTE,
+                Severity.INFO,
             )
     if has_firewall:
         yield from _check_host_firewall(settings, groups)
@@ -217,7 +220,7 @@ def _check_proxy_replacement(
         yield _cilium_finding(
             f"hostPorts and NodePorts do not answer at the addresses of {listed(with_ports)}; "
             f"{remedy}",
-            Level.NOTE,
+            Severity.INFO,
         )
     yield from _check_source_addresses(settings, nodes, on_nic)
 
@@ -276,5 +279,5 @@ def _uses_interface_mac(group: GroupSnapshot) -> bool:
     )
 
 
-def _cilium_finding(message: str, level: Level = Level.LOOK) -> Finding:
-    return Finding(level, "Cilium", message)
+def _cilium_finding(message: str, severity: Severity = Severity.WARNING) -> Finding:
+    return Finding(severity, "Cilium", message)

@@ -25,6 +25,7 @@ import click
 
 from carp_common.documents.schema import salvage
 from carp_common.objects import k8s
+from carp_common.status.severity import Severity
 from carp_operator.api.errors import BadObject, OperatorError
 from carp_operator.api.group import CarpGroup, read_group
 from carp_operator.api.reasons import Note
@@ -36,7 +37,7 @@ from carp_operator.cli.checks import client_checks, cni_checks
 from carp_operator.cli.checks.platform_checks import check_platform
 from carp_operator.cli.checks.proxy_checks import check_service_proxy
 from carp_operator.cli.health.evaluation import evaluate, evaluate_pods
-from carp_operator.cli.health.findings import Finding, Level, worst
+from carp_operator.cli.health.findings import Finding, worst
 from carp_operator.cli.health.service_findings import egress_findings
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.show.protections import ingress_remedy
@@ -108,7 +109,7 @@ def command(
     )
     of_status = _findings_of_status(session)
     # The word of these findings is their subject, so this has the groups whose outage is printed.
-    explained = {finding.word for finding in of_status if finding.level is Level.DOWN}
+    explained = {finding.word for finding in of_status if finding.severity is Severity.ERROR}
     answered, unanswered = (0, []) if no_connect else _check_services(cluster, snapshot, explained)
     # The status and the checks can find the same fault, such as that of a Service's egress.
     findings = dict.fromkeys(
@@ -129,15 +130,17 @@ def command(
         addresses = count(answered, "address of a Service answers", "addresses of Services answer")
         Screen().say(f"{addresses} from this computer{_skipped(snapshot)}")
     result = _test_network(session, address, nodes) if address else DONE
-    return FAILED if worst(findings) > Level.NOTE else result
+    return FAILED if worst(findings) > Severity.INFO else result
 
 
 def _check_static_pods(session: Session) -> int:
     """Check a cluster without the chart. Raises OperatorError if it has no static pods either."""
     findings = _evaluate(session, session.cluster.snapshot())
-    note = Finding(Level.NOTE, "chart", "it is not installed, so only the static pods were checked")
+    note = Finding(
+        Severity.INFO, "chart", "it is not installed, so only the static pods were checked"
+    )
     _show([*findings, note])
-    return FAILED if worst(findings) > Level.NOTE else DONE
+    return FAILED if worst(findings) > Severity.INFO else DONE
 
 
 def _show(findings: Iterable[Finding]) -> None:
@@ -151,7 +154,7 @@ def _skipped(snapshot: Snapshot) -> str:
 
 
 def _label(finding: Finding) -> str:
-    return f"{finding.word} (note):" if finding.level is Level.NOTE else f"{finding.word}:"
+    return f"{finding.word} (note):" if finding.severity is Severity.INFO else f"{finding.word}:"
 
 
 def _findings_of_status(session: Session) -> list[Finding]:
@@ -162,7 +165,7 @@ def _findings_of_status(session: Session) -> list[Finding]:
     except OperatorError as error:  # The other checks need fewer rights.
         by_workload = evaluate_pods(cluster.pod_problems())
         of_pods = [replace(one, word=name) for name, found in by_workload.items() for one in found]
-        return [*of_pods, Finding(Level.NOTE, "status", f"not checked, because {error}")]
+        return [*of_pods, Finding(Severity.INFO, "status", f"not checked, because {error}")]
     return _evaluate(session, snapshot)
 
 
@@ -200,7 +203,9 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
         groups.append(GroupSnapshot(name=address, addresses=(address,)))
     if nodes is None:
         yield Finding(
-            Level.NOTE, "nodes", "their addresses were not checked, because you may not list nodes"
+            Severity.INFO,
+            "nodes",
+            "their addresses were not checked, because you may not list nodes",
         )
     node_list = list((nodes or {}).values())
     yield from cni_checks.check_nodes(node_list, groups, snapshot.carp_nodes)
@@ -240,7 +245,7 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
         if bodies is None:
             # Without a note, the user would take a forbidden check for one that has passed.
             yield Finding(
-                Level.NOTE,
+                Severity.INFO,
                 program,
                 f"not checked, because you may not list {path.rpartition('/')[2]} in all "
                 "namespaces",
@@ -250,7 +255,7 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
     endpoints = cluster.foreign_objects(paths.host_endpoints())
     if endpoints is None:
         yield Finding(
-            Level.NOTE,
+            Severity.INFO,
             "Calico",
             "its host policies were not checked, because you may not list hostendpoints",
         )
@@ -265,7 +270,7 @@ def _check_specs(cluster: Cluster, snapshot: Snapshot) -> Iterator[Finding]:
             groups.append(read_group(body))
     for group in groups:
         for warning in spec_warnings(group, snapshot.nodes):
-            yield Finding(Level.NOTE, group.name, warning)
+            yield Finding(Severity.INFO, group.name, warning)
     config_maps = cluster.foreign_objects(paths.config_maps(), "cilium-config") or [{}]
     yield from check_service_proxy(snapshot, groups, salvage(k8s.DataObject, config_maps[0]).data)
 
@@ -280,7 +285,7 @@ def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iter
                 "a static pod, also outside its loadBalancerSourceRanges; see "
                 "docs/how-to/firewalls.md#close-the-nodeports"
             )
-            yield Finding(Level.NOTE, service.key, message)
+            yield Finding(Severity.INFO, service.key, message)
 
 
 def _check_dead_pods(cluster: Cluster) -> Iterator[Finding]:
@@ -336,7 +341,7 @@ def _check_ingress(cluster: Cluster, *, has_detour: bool, is_known: bool) -> Ite
         reason = f"you may not list {listed(forbidden)}"
     if reason:
         yield Finding(
-            Level.NOTE,
+            Severity.INFO,
             "ingress",
             f"not checked, because {reason}; "
             f"if you run an ingress controller or a Gateway, read {_INGRESS_GUIDE}",
@@ -345,7 +350,7 @@ def _check_ingress(cluster: Cluster, *, has_detour: bool, is_known: bool) -> Ite
 
 def _dead_pods_note(word: str, sender: str, remedy: str) -> Finding:
     return Finding(
-        Level.NOTE,
+        Severity.INFO,
         word,
         f"after a node has died, its pods get requests from {sender} for about a minute; "
         f"{remedy} in kubecarp's chart, as {_INGRESS_GUIDE} describes",

@@ -7,7 +7,8 @@ import re
 from collections.abc import Iterator, Sequence
 
 from carp_common.objects import k8s
-from carp_operator.cli.health.findings import Finding, Level
+from carp_common.status.severity import Severity
+from carp_operator.cli.health.findings import Finding
 from carp_operator.cli.text import listed
 
 _GUIDE = "docs/how-to/distributions.md"
@@ -69,4 +70,4 @@ def _enables_service_lb(node: k8s.Node) -> bool:
 
 
 def _note(platform: str, message: str) -> Finding:
-    return Finding(Level.NOTE, platform, message)
+    return Finding(Severity.INFO, platform, message)

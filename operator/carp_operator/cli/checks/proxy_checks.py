@@ -6,9 +6,10 @@ All findings are notes, because the addresses fail over with any proxy.
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
+from carp_common.status.severity import Severity
 from carp_operator.api.group import CarpGroup
 from carp_operator.cli.checks.cni_checks import replaces_kube_proxy
-from carp_operator.cli.health.findings import Finding, Level
+from carp_operator.cli.health.findings import Finding
 from carp_operator.cli.model.service_proxy import (
     ServiceProxy,
     find_proxy,
@@ -48,7 +49,7 @@ def _check_policies(snapshot: Snapshot) -> Iterator[Finding]:
             f"new connections to {listed(names)} can reach the pods of a dead node; "
             "for a fast failover, set `externalTrafficPolicy: Local`"
         )
-        yield Finding(Level.NOTE, "Services", message)
+        yield Finding(Severity.INFO, "Services", message)
 
 
 def _check_interruptions(snapshot: Snapshot, groups: Iterable[CarpGroup]) -> Iterator[Finding]:
@@ -105,4 +106,4 @@ def _node_ports(cilium: Mapping[str, str]) -> range:
 
 
 def _cilium_note(message: str) -> Finding:
-    return Finding(Level.NOTE, "Cilium", message)
+    return Finding(Severity.INFO, "Cilium", message)

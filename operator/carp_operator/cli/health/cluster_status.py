@@ -4,8 +4,9 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple, Self
 
+from carp_common.status.severity import Severity
 from carp_operator.api.reasons import Note
-from carp_operator.cli.health.findings import Finding, Level, worst
+from carp_operator.cli.health.findings import Finding, worst
 from carp_operator.cli.model.snapshot import GroupSnapshot
 from carp_operator.cli.text import count, named
 
@@ -81,14 +82,14 @@ class ClusterStatus:
         return [
             group.name
             for group in self.groups
-            if worst(self.group_findings[group.name]) > Level.NOTE
+            if worst(self.group_findings[group.name]) > Severity.INFO
         ]
 
     def by_urgency(self) -> list[tuple[str, Finding]]:
         """Return each finding with the name of what it is about, in the order for printing.
 
         Likely causes, such as nodes, come before their effects, such as groups. Findings of the
-        level ``NOTE`` come last.
+        severity ``INFO`` come last.
         """
         subjects = [
             *self.pod_findings.items(),
@@ -101,15 +102,15 @@ class ClusterStatus:
             *self.service_findings.items(),
         ]
         pairs = [(subject, finding) for subject, findings in subjects for finding in findings]
-        return sorted(pairs, key=lambda pair: pair[1].level is Level.NOTE)
+        return sorted(pairs, key=lambda pair: pair[1].severity is Severity.INFO)
 
     @property
-    def level(self) -> Level:
+    def severity(self) -> Severity:
         return worst(finding for findings in self._all_findings() for finding in findings)
 
     @property
     def healthy(self) -> bool:
-        return self.level is Level.NOTE
+        return self.severity is Severity.INFO
 
     def without_repeats(self) -> Self:
         """Return a copy that shortens or drops each finding that another finding explains."""
@@ -168,7 +169,7 @@ class ClusterStatus:
             yield "kubecarp does not serve the API's address"
         if _failing(self.pod_findings):
             yield "pods of kubecarp do not start"
-        if worst(self.write_findings) > Level.NOTE:
+        if worst(self.write_findings) > Severity.INFO:
             yield "the API server refuses writes of kubecarp"
         yield from (_OPERATOR_HEADLINES[finding.word] for finding in self.operator_findings)
         nodes = _failing(self.node_findings, {node.name for node in self.lost_nodes})
@@ -205,11 +206,11 @@ class ClusterStatus:
 
 
 def _failing(findings: Mapping[str, Iterable[Finding]], skipped: Container[str] = ()) -> list[str]:
-    """Return the sorted names in ``findings`` that have a finding above the level ``NOTE``."""
+    """Return the sorted names in ``findings`` that have a finding above the severity ``INFO``."""
     return sorted(
         name
         for name, found in findings.items()
-        if worst(found) > Level.NOTE and name not in skipped
+        if worst(found) > Severity.INFO and name not in skipped
     )
 
 

@@ -1,24 +1,15 @@
 """Defines the ``Finding``, which describes one problem of the cluster.
 
-Code decides from the level, the reason code, the cause and the objects of a finding. Its message is
+Code decides from the severity, the reason code, the cause and the objects of a finding. Its message is
 only printed, so rewording a message never changes what the plugin concludes.
 """
 
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field, replace
-from enum import IntEnum, StrEnum
+from enum import StrEnum
 from typing import NamedTuple, Self
 
-
-class Level(IntEnum):
-    """How urgent a finding is. All levels above ``NOTE`` fail ``status --check``."""
-
-    NOTE = 0
-    """Information: nothing is wrong."""
-    LOOK = 1
-    """A warning: clients are served, but something needs attention before the next failure."""
-    DOWN = 2
-    """An error: clients are affected."""
+from carp_common.status.severity import Severity
 
 
 class Cause(NamedTuple):
@@ -56,7 +47,7 @@ class Finding:
     ``word`` and ``sentence`` are those of the fields in the JSON output.
     """
 
-    level: Level
+    severity: Severity
     word: str
     """The reason code, in CamelCase."""
     sentence: str
@@ -91,6 +82,6 @@ class Finding:
         return [one.name for one in self.objects if one.kind in kinds]
 
 
-def worst(findings: Iterable[Finding]) -> Level:
-    """Return the highest level among the findings, or NOTE if there are none."""
-    return max((finding.level for finding in findings), default=Level.NOTE)
+def worst(findings: Iterable[Finding]) -> Severity:
+    """Return the highest severity among the findings, or INFO if there are none."""
+    return max((finding.severity for finding in findings), default=Severity.INFO)

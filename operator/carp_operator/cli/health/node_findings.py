@@ -8,10 +8,11 @@ import math
 from collections.abc import Collection, Iterable, Mapping
 
 from carp_common.documents.large_clusters import SMALL_CLUSTER_NODES
+from carp_common.status.severity import Severity
 from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import Note
-from carp_operator.cli.health.findings import Cause, Finding, Kind, Level, ObjectRef
+from carp_operator.cli.health.findings import Cause, Finding, Kind, ObjectRef
 from carp_operator.cli.model import draining
 from carp_operator.cli.model.node_pods import NodePod
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
@@ -58,7 +59,7 @@ def evaluate_nodes(
             *_out_of_service_findings(node),
         ]
         if name in live and (message := draining.describe("it", carp_node)):
-            findings[name].append(Finding(Level.NOTE, Note.DRAINING, message))
+            findings[name].append(Finding(Severity.INFO, Note.DRAINING, message))
         # On a dead node, or after an uninstallation, the agent is not the cause.
         if name in live and not snapshot.uninstalled:
             findings[name] += _silent_agent_findings(doubts, pod, len(snapshot.carp_nodes))
@@ -114,27 +115,27 @@ def _report_findings(
                 "Kubernetes says that the node is not ready; check that it has power, that its "
                 "kubelet runs, and that it reaches the API server"
             )
-            yield Finding(Level.LOOK, Note.NOT_READY, message)
+            yield Finding(Severity.WARNING, Note.NOT_READY, message)
         if is_replaced and Doubt.SIDECAR_NOT_RUNNING in doubts:
             message = "its pod of kubecarp is starting or being replaced"
-            yield Finding(Level.NOTE, Note.UPDATING, message)
+            yield Finding(Severity.INFO, Note.UPDATING, message)
         elif Doubt.SIDECAR_NOT_RUNNING in doubts:
             message = f"the sidecar does not run{remedy}"
             cause = Cause(Note.SIDECAR_NOT_RUNNING)
-            yield Finding(Level.LOOK, Note.SIDECAR_NOT_RUNNING, message, cause=cause)
+            yield Finding(Severity.WARNING, Note.SIDECAR_NOT_RUNNING, message, cause=cause)
         if Doubt.OUTDATED_VIEW in doubts:
             yield Finding(
-                Level.LOOK,
+                Severity.WARNING,
                 Note.OUTDATED_VIEW,
                 f"its view of the Services is old, because {carp_node.status.outdated_view}",
             )
         for problem in carp_node.status.problems:
             if _concerns(problem, groups):
-                yield Finding(Level.LOOK, Note.PROBLEM, problem)
+                yield Finding(Severity.WARNING, Note.PROBLEM, problem)
     elif carp_node is not None and carp_node.spec_groups:
         # A node may lack our pod on purpose, so this is a fault only if groups should run there.
         yield Finding(
-            Level.LOOK,
+            Severity.WARNING,
             Note.NOT_REPORTING,
             f"no agent has reported, but {count(len(carp_node.spec_groups), 'group')} "
             f"should run{remedy}",
@@ -157,11 +158,11 @@ def _pod_remedy(snapshot: Snapshot, pod: NodePod | None) -> str:
 def _out_of_service_findings(node: Node) -> Iterable[Finding]:
     if node.maintenance:
         yield Finding(
-            Level.NOTE, Note.MAINTENANCE, "it takes no addresses while another member can"
+            Severity.INFO, Note.MAINTENANCE, "it takes no addresses while another member can"
         )
     if node.cordoned:
         yield Finding(
-            Level.NOTE,
+            Severity.INFO,
             Note.CORDONED,
             "it hands over what it has, except groups with onCordon: Keep",
         )
@@ -186,7 +187,7 @@ def _silent_agent_findings(
     else:
         return []
     cause = Cause(Note.NOT_REPORTING, (doubt,))
-    return [Finding(Level.LOOK, Note.NOT_REPORTING, f"{fault}; {remedy}", cause=cause)]
+    return [Finding(Severity.WARNING, Note.NOT_REPORTING, f"{fault}; {remedy}", cause=cause)]
 
 
 def _avoided_host_findings(
@@ -215,9 +216,12 @@ def _avoided_host_findings(
         if not is_returning:
             message += "; check the host and its network"
         # A host that is back needs no attention, because its pods get connections within a minute.
-        yield name, Finding(Level.NOTE if is_returning else Level.LOOK, Note.AVOIDED, message)
+        yield (
+            name,
+            Finding(Severity.INFO if is_returning else Severity.WARNING, Note.AVOIDED, message),
+        )
         if name in silent and (mark := snapshot.mark_of(name, since)):
-            yield name, Finding(Level.NOTE, mark.reason, mark.note)
+            yield name, Finding(Severity.INFO, mark.reason, mark.note)
 
 
 def _is_ready_after_votes(snapshot: Snapshot, node: Node) -> bool:
@@ -255,7 +259,7 @@ def warning_findings(
 ) -> Iterable[tuple[str, Finding]]:
     """Yield each warning of an agent, sidecar or detour as a node's name and a finding.
 
-    Most have only the level ``NOTE``, because the addresses are served. With ``groups``, the
+    Most have only the severity ``INFO``, because the addresses are served. With ``groups``, the
     warnings about other groups are left out. A warning from a log is shown for ``recent_s``
     seconds.
     """
@@ -289,7 +293,7 @@ def warning_findings(
                     f"{age(logged.time, now)} ago, its {logged.program} logged{about}: "
                     f"{logged.message}"
                 )
-                yield name, Finding(Level.NOTE, Note.LOGGED, message)
+                yield name, Finding(Severity.INFO, Note.LOGGED, message)
 
 
 def _warning_finding(
@@ -297,7 +301,7 @@ def _warning_finding(
 ) -> Finding:
     suffix = f" (affects {listed(addresses)})" if addresses else ""
     return Finding(
-        Level.LOOK if warning.is_urgent else Level.NOTE,
+        Severity.WARNING if warning.is_urgent else Severity.INFO,
         warning.code,
         warning.message + suffix,
         warning.is_risk,
@@ -326,4 +330,4 @@ def _detour_off_findings(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
     # One reason usually applies to all nodes, so it is reported only for the first node.
     for reason, (name, *others) in nodes_by_off_reason.items():
         message = f"{reason} (also on {listed(others)})" if others else reason
-        yield name, Finding(Level.NOTE, Note.DETOUR_OFF, message)
+        yield name, Finding(Severity.INFO, Note.DETOUR_OFF, message)

@@ -7,9 +7,10 @@ of an agent, the error comes from the log of the pod.
 import re
 from collections.abc import Collection, Iterator
 
+from carp_common.status.severity import Severity
 from carp_operator.api.reasons import Note
 from carp_operator.api.refused_writes import WriteTarget, Written, one_line, refusal_message
-from carp_operator.cli.health.findings import Cause, Finding, Level, ObjectRef
+from carp_operator.cli.health.findings import Cause, Finding, ObjectRef
 from carp_operator.cli.model.snapshot import Snapshot
 from carp_operator.cli.text import age
 
@@ -21,7 +22,9 @@ def refusal_findings(
     for target, error in (snapshot.operator.refused if snapshot.operator else {}).items():
         if names is None or target.name in names:
             yield Finding(
-                Level.NOTE if target.kind == Written.EVENT else Level.LOOK,  # No user waits for it.
+                Severity.INFO
+                if target.kind == Written.EVENT
+                else Severity.WARNING,  # No user waits for it.
                 Note.WRITE_REFUSED,
                 refusal_message(target, error),
                 cause=Cause(Note.WRITE_REFUSED, (target.kind, _without_name(error, target))),
@@ -31,7 +34,7 @@ def refusal_findings(
         for logged in snapshot.logged_refusals:
             # This is only a note, because it may be over, and the silent pod has its own finding.
             message = f"a write of the {logged.target} failed {age(logged.time, now)} ago"
-            yield Finding(Level.NOTE, Note.WRITE_REFUSED, f"{message}: {one_line(logged.error)}")
+            yield Finding(Severity.INFO, Note.WRITE_REFUSED, f"{message}: {one_line(logged.error)}")
 
 
 def _without_name(error: str, target: WriteTarget) -> str:

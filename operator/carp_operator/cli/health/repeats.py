@@ -12,11 +12,12 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 
 from carp_common.status.codes import Code
+from carp_common.status.severity import Severity
 from carp_operator.api.names import KUBE_PROXY_CHECK
 from carp_operator.api.reasons import MemberReason, Note, Reason, ServiceReason
 from carp_operator.api.refused_writes import LISTED_WRITES, Written
 from carp_operator.cli.health.cluster_status import ClusterStatus
-from carp_operator.cli.health.findings import Cause, Finding, Kind, Level, ObjectRef, worst
+from carp_operator.cli.health.findings import Cause, Finding, Kind, ObjectRef, worst
 from carp_operator.cli.model.snapshot import GroupSnapshot
 from carp_operator.cli.text import listed
 from carp_operator.groups.doubts import MEMBER_REASONS
@@ -74,7 +75,9 @@ def merge_by_cause(pairs: Iterable[tuple[str, Finding]]) -> list[tuple[str, Find
         first, *others = by_subject
         finding = by_subject[first]
         message = finding.sentence + (f" (also {listed(others)})" if others else "")
-        merged.append((first, replace(finding, level=worst(by_subject.values()), sentence=message)))
+        merged.append(
+            (first, replace(finding, severity=worst(by_subject.values()), sentence=message))
+        )
     return merged
 
 
@@ -97,7 +100,8 @@ class _Rules:
         self._failed_nodes = {
             name
             for name, findings in status.node_findings.items()
-            if worst(one for one in findings if one.word in _CAUSES_OF_UNREADY_MEMBERS) > Level.NOTE
+            if worst(one for one in findings if one.word in _CAUSES_OF_UNREADY_MEMBERS)
+            > Severity.INFO
         }
         self._late_groups = sum(Note.OPERATOR_LATE in self._codes(name) for name in self._groups)
         self._has_refused_group = any(group.pool and group.is_refused for group in status.groups)
@@ -119,7 +123,7 @@ class _Rules:
         if finding.word == Note.NOT_READY:
             # Kubernetes calls a dead node not ready some time after it has stopped answering pings.
             pings = (one for one in self._status.node_findings[name] if one.word == Note.AVOIDED)
-            return "" if worst(pings) > Level.NOTE else None
+            return "" if worst(pings) > Severity.INFO else None
         if finding.cause.code == Code.MASTER_CANNOT_SERVE:
             groups = finding.names_of(Kind.GROUP)
             return "" if all(self._codes(group) & _UNABLE_MASTER for group in groups) else None

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from carp_common.documents.egress import EgressReason
+from carp_common.status.severity import Severity
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import (
     ConditionType,
@@ -13,7 +14,7 @@ from carp_operator.api.reasons import (
     SpreadReason,
 )
 from carp_operator.api.service import Service
-from carp_operator.cli.health.findings import Finding, Kind, Level, ObjectRef
+from carp_operator.cli.health.findings import Finding, Kind, ObjectRef
 from carp_operator.cli.model.pending_services import NO_POOL, awaited_pools, is_unclaimed
 from carp_operator.cli.model.snapshot import Snapshot
 from carp_operator.cli.text import listed
@@ -39,7 +40,7 @@ def findings_by_service(
         # This is only a note, because kubecarp may serve only CarpGroups, while another load
         # balancer serves the Services.
         for service in filter(is_unclaimed, services):
-            findings[service.key] = (Finding(Level.NOTE, Note.NO_POOL, NO_POOL),)
+            findings[service.key] = (Finding(Severity.INFO, Note.NO_POOL, NO_POOL),)
     # One fault usually keeps all Services of a pool from being spread, so it is reported only for
     # the first Service. It is only a note, because the master still serves the address.
     services_by_fault: dict[str, list[str]] = {}
@@ -48,7 +49,9 @@ def findings_by_service(
         services_by_fault.setdefault(fault, []).append(service.key)
     for fault, (key, *others) in services_by_fault.items():
         also = f" (also {listed(others)})" if others else ""
-        finding = Finding(Level.NOTE, Note.NOT_SPREAD, f"one node serves it alone: {fault}{also}")
+        finding = Finding(
+            Severity.INFO, Note.NOT_SPREAD, f"one node serves it alone: {fault}{also}"
+        )
         findings[key] = (*findings.get(key, ()), finding)
     return findings
 
@@ -80,7 +83,7 @@ def _service_findings(service: Service) -> Iterable[Finding]:
     condition = service.condition
     is_assigned = condition.reason in ("", ServiceReason.ASSIGNED)
     if not is_assigned and condition.message:
-        yield Finding(Level.LOOK, condition.reason, condition.message)
+        yield Finding(Severity.WARNING, condition.reason, condition.message)
     if service.addresses:
         yield from egress_findings(service)
 
@@ -90,10 +93,10 @@ def egress_findings(service: Service) -> Iterable[Finding]:
     condition = service.egress.condition
     if condition.status == "False":
         reason = condition.reason
-        level = Level.NOTE if reason == EgressReason.NO_PODS else Level.LOOK
+        severity = Severity.INFO if reason == EgressReason.NO_PODS else Severity.WARNING
         waits_for_address = reason == EgressReason.PENDING and not service.addresses
         cause = service.condition if waits_for_address else condition
-        yield Finding(level, reason, f"egress: {cause.message}")
+        yield Finding(severity, reason, f"egress: {cause.message}")
 
 
 def findings_of_pool(pool: CarpPool) -> Iterable[Finding]:
@@ -101,12 +104,14 @@ def findings_of_pool(pool: CarpPool) -> Iterable[Finding]:
     conditions = pool.status.conditions
     if not conditions:
         yield Finding(
-            Level.LOOK,
+            Severity.WARNING,
             Note.NOT_SEEN,
             "the operator has not looked at it yet; "
             "does it run, and with loadBalancer.enabled=true?",
         )
     for condition in conditions:
         if condition.type == ConditionType.READY and condition.reason != PoolReason.SERVING:
-            level = Level.NOTE if condition.reason in _HARMLESS_POOL_REASONS else Level.LOOK
-            yield Finding(level, condition.reason, condition.message)
+            severity = (
+                Severity.INFO if condition.reason in _HARMLESS_POOL_REASONS else Severity.WARNING
+            )
+            yield Finding(severity, condition.reason, condition.message)

@@ -7,9 +7,10 @@ can see, such as two masters that do not hear each other, come from comparing th
 from collections.abc import Iterator
 
 from carp_common.status import notes
+from carp_common.status.severity import Severity
 from carp_operator.api.names import CONTROL_PLANE_LABEL
 from carp_operator.api.reasons import Note, Reason
-from carp_operator.cli.health.findings import Finding, Level
+from carp_operator.cli.health.findings import Finding
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.model.static_groups import (
     StaticReports,
@@ -30,7 +31,7 @@ _CODES: dict[str, str] = {
 def static_groups(snapshot: Snapshot) -> list[tuple[GroupSnapshot, tuple[Finding, ...]]]:
     """Return each group that the static pods run, with its findings, the most urgent first."""
     return [
-        (group, tuple(sorted(_find_faults(group, reports), key=lambda finding: -finding.level)))
+        (group, tuple(sorted(_find_faults(group, reports), key=lambda finding: -finding.severity)))
         for group, reports in read_static_groups(snapshot)
     ]
 
@@ -48,9 +49,11 @@ def _find_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Findi
     for error, nodes in unseen.items():
         what = "its health checks" if reports.entries else "the master and the faults"
         message = f"not seen on {listed(nodes)}: {what}, because `kubectl exec` failed: {error}"
-        yield Finding(Level.NOTE, Note.NOT_ASKED, message)
+        yield Finding(Severity.INFO, Note.NOT_ASKED, message)
     for node, error in reports.config_errors.items():
-        yield Finding(Level.LOOK, Note.PROBLEM, f"{node} runs an older configuration: {error}")
+        yield Finding(
+            Severity.WARNING, Note.PROBLEM, f"{node} runs an older configuration: {error}"
+        )
     yield from _missing_pods(reports)
 
 
@@ -62,12 +65,12 @@ def _master_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Fin
             f"{listed(sorted(masters))} are masters at the same time; give all nodes the same key "
             "and configuration, with unicast a full list of peers, and allow IP protocol 112"
         )
-        yield Finding(Level.DOWN, Note.SPLIT_BRAIN, message)
+        yield Finding(Severity.ERROR, Note.SPLIT_BRAIN, message)
     if not group.master:
-        yield Finding(Level.DOWN, Reason.NO_MASTER, "no member has the addresses")
+        yield Finding(Severity.ERROR, Reason.NO_MASTER, "no member has the addresses")
     elif master and master.fitness.is_unable:
         message = f"the master cannot serve: {master.fitness.describe(master.node)}"
-        yield Finding(Level.DOWN, Reason.HEALTH_CHECK_FAILED, message)
+        yield Finding(Severity.ERROR, Reason.HEALTH_CHECK_FAILED, message)
 
 
 def _setting_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Finding]:
@@ -78,7 +81,7 @@ def _setting_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Fi
                 f"{node} has VHID {own.vhid} with {listed(own.addresses)}, unlike the master; "
                 "give all nodes the same configuration"
             )
-            yield Finding(Level.LOOK, Note.PROBLEM, message)
+            yield Finding(Severity.WARNING, Note.PROBLEM, message)
 
 
 def _host_faults(reports: StaticReports) -> Iterator[Finding]:
@@ -99,15 +102,15 @@ def _host_faults(reports: StaticReports) -> Iterator[Finding]:
         found = notes.notes_of(own)
         for note in found:
             # Beside a fault, the warnings mostly describe its effects, such as a demotion.
-            if note.level is found[0].level and note.level is not notes.Level.INFO:
+            if note.severity is found[0].severity and note.severity is not Severity.INFO:
                 reporters.setdefault(note, []).append(node)
     for note, nodes in reporters.items():
-        level = Level.LOOK if note.level is notes.Level.FAULT else Level.NOTE
+        severity = Severity.WARNING if note.severity is Severity.ERROR else Severity.INFO
         code = _CODES.get(note.summary, Note.WARNING)
         # The remedy for an unlisted member needs its address.
         is_verbatim = note.summary == notes.UNLISTED
         message = note.message if is_verbatim else _with_node_names(note.message, reports)
-        yield Finding(level, code, f"on {listed(nodes)}: {message}")
+        yield Finding(severity, code, f"on {listed(nodes)}: {message}")
 
 
 def _with_node_names(message: str, reports: StaticReports) -> str:
@@ -122,12 +125,12 @@ def _member_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Fin
         is_out_of_service = not member.priority or (node is not None and node.cordoned)
         if not member.ready and not is_out_of_service:
             message = f"{member.node} cannot take over: {member.message}"
-            yield Finding(Level.LOOK, Reason.MEMBER_NOT_READY, message)
+            yield Finding(Severity.WARNING, Reason.MEMBER_NOT_READY, message)
     if not _may_have_backup(group, reports):
         # A control plane of one node has no failover by design.
         is_single = group.member_count == 1 and len(_control_plane_nodes(reports)) <= 1
         message = "no other node could take over and serve; repair one, or add one"
-        yield Finding(Level.NOTE if is_single else Level.LOOK, Reason.NO_BACKUP, message)
+        yield Finding(Severity.INFO if is_single else Severity.WARNING, Reason.NO_BACKUP, message)
 
 
 def _may_have_backup(group: GroupSnapshot, reports: StaticReports) -> bool:
@@ -155,4 +158,4 @@ def _missing_pods(reports: StaticReports) -> Iterator[Finding]:
     missing = [name for name in _control_plane_nodes(reports) if name not in pods]
     if missing:
         message = f"no static pod runs on {listed(missing)}; `kubectl carp static-pod` writes it"
-        yield Finding(Level.NOTE, Note.NO_STATIC_POD, message)
+        yield Finding(Severity.INFO, Note.NO_STATIC_POD, message)

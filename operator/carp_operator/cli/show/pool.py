@@ -8,12 +8,13 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from carp_common.documents.json_types import Json
+from carp_common.status.severity import Severity
 from carp_operator.api.node import Node
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ConditionType, Note, ServiceReason
 from carp_operator.api.selector import Selector
 from carp_operator.cli.health.cluster_status import ClusterStatus
-from carp_operator.cli.health.findings import Finding, Kind, Level, worst
+from carp_operator.cli.health.findings import Finding, Kind, worst
 from carp_operator.cli.health.repeats import mark_repeats, merge_by_cause
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.show.documents import finding_documents, preference_fields
@@ -152,7 +153,7 @@ def pool_document(detail: PoolDetail) -> Json:
     return {
         "kind": "CarpPool",
         "name": detail.pool.name,
-        "healthy": worst(findings) is Level.NOTE,
+        "healthy": worst(findings) is Severity.INFO,
         "addresses": detail.ranges,
         "total": detail.pool.status.total,
         "assigned": detail.pool.status.assigned,

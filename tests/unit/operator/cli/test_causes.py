@@ -56,7 +56,7 @@ def conclusions(snapshot, status):
     causes = [finding.cause for _, finding in pairs]
     return {
         "headline": status.headline,
-        "findings": [(subject, one.level, one.word, one.objects) for subject, one in pairs],
+        "findings": [(subject, one.severity, one.word, one.objects) for subject, one in pairs],
         "causes": [(cause.code, causes.index(cause)) for cause in causes],
         "repeats": [one.brief for _, one in pairs],
         "printed": [(subject, one.word) for subject, one in merge_by_cause(status.without_repeats().by_urgency())],

@@ -1,4 +1,4 @@
-"""Each finding of ``kubectl carp status`` with its level, its code and its whole message, and the headline."""
+"""Each finding of ``kubectl carp status`` with its severity, its code and its whole message, and the headline."""
 
 from dataclasses import replace
 
@@ -15,7 +15,7 @@ from carp_operator.cli.model.snapshot import EventSnapshot, OperatorLease, Snaps
 from carp_operator.cli.model.stuck_pods import PodProblem, Workload
 from unit.operator.fake_cluster import NODES, NOW, ago, carp_node, entry, group, members, node, report, service
 
-SERVED, DOWN, UNKNOWN = "web has a master", "web is not served", "it is unknown whether web is served"
+SERVED, ERROR, UNKNOWN = "web has a master", "web is not served", "it is unknown whether web is served"
 WELL, GROUP, NODE = f"{SERVED}; all is well", f"{SERVED}; web needs attention", f"{SERVED}; node-a needs attention"
 CHECK_HOST = "check the host and its network"
 
@@ -38,7 +38,7 @@ def snapshot(*bodies, **fields):
 
 
 def lines(status):
-    found = (f"{subject} {one.level.name} {one.word}: {one.sentence}" for subject, one in status.by_urgency())
+    found = (f"{subject} {one.severity.name} {one.word}: {one.sentence}" for subject, one in status.by_urgency())
     return [status.headline, *found]
 
 
@@ -70,21 +70,21 @@ def with_condition(body, kind, reason):
 @pytest.mark.parametrize(
     "conditions, headline, findings",
     [
-        ("Accepted False Invalid, Programmed False NotAccepted", GROUP, ["LOOK Invalid: Accepted"]),
-        ("Accepted False Invalid, Ready False NoMaster", DOWN, ["DOWN NoMaster: Ready", "LOOK Invalid: Accepted"]),
+        ("Accepted False Invalid, Programmed False NotAccepted", GROUP, ["WARNING Invalid: Accepted"]),
+        ("Accepted False Invalid, Ready False NoMaster", ERROR, ["ERROR NoMaster: Ready", "WARNING Invalid: Accepted"]),
         (
             "SplitBrain True SeveralMasters, Ready False SeveralMasters",
             "web has several masters, so clients may fail",
-            ["DOWN SplitBrain: SplitBrain"],
+            ["ERROR SplitBrain: SplitBrain"],
         ),
-        ("Ready Unknown NoReadyNode", UNKNOWN, ["LOOK NoReadyNode: Ready"]),
-        ("Ready False NoMaster, Unserved True NoMaster", DOWN, ["DOWN NoMaster: Ready"]),
-        ("Unserved True NoLocalPod", DOWN, ["DOWN NoLocalPod: Unserved"]),
-        ("Programmed False Refused", GROUP, ["LOOK Refused: Programmed"]),
+        ("Ready Unknown NoReadyNode", UNKNOWN, ["WARNING NoReadyNode: Ready"]),
+        ("Ready False NoMaster, Unserved True NoMaster", ERROR, ["ERROR NoMaster: Ready"]),
+        ("Unserved True NoLocalPod", ERROR, ["ERROR NoLocalPod: Unserved"]),
+        ("Programmed False Refused", GROUP, ["WARNING Refused: Programmed"]),
         (
             "Programmed False Pending, Degraded True NoBackup",
             GROUP,
-            ["LOOK NoBackup: Degraded", "NOTE Pending: Programmed"],
+            ["WARNING NoBackup: Degraded", "INFO Pending: Programmed"],
         ),
     ],
 )
@@ -95,7 +95,7 @@ def test_each_cause_in_the_conditions_gives_one_finding(conditions, headline, fi
 
 def test_a_refused_group_that_runs_nowhere_is_down():
     conditions = {"Accepted": ("False", "Invalid", "why"), "Programmed": ("False", "NotAccepted", "")}
-    assert said(group("web", conditions=conditions)) == [DOWN, "web DOWN Invalid: why"]
+    assert said(group("web", conditions=conditions)) == [ERROR, "web ERROR Invalid: why"]
 
 
 def test_groups_that_the_operator_has_not_seen_are_sorted_by_urgency():
@@ -104,8 +104,8 @@ def test_groups_that_the_operator_has_not_seen_are_sorted_by_urgency():
     assert [one.name for one in status.groups] == ["zoo", "web", "app"]
     assert lines(status) == [
         "zoo is not served; the other 2 groups have a master; web needs attention",
-        "web LOOK NotSeen: the operator has not looked at its newest version yet; does it run?",
-        "zoo DOWN NotSeen: the operator has not looked at it yet; does it run?",
+        "web WARNING NotSeen: the operator has not looked at its newest version yet; does it run?",
+        "zoo ERROR NotSeen: the operator has not looked at it yet; does it run?",
     ]
 
 
@@ -123,7 +123,7 @@ def test_a_master_that_the_status_has_missed_for_ten_seconds_is_shown(master, be
         "node-c" if "still" in before else "node-a",
     )
     assert lines(after(10))[1] == (
-        f"web LOOK OperatorLate: node-b reports that it has the addresses, for 10s, and the status {before}: "
+        f"web WARNING OperatorLate: node-b reports that it has the addresses, for 10s, and the status {before}: "
         "the operator does not keep up; does it run?"
     )
 
@@ -135,8 +135,8 @@ def test_a_group_without_a_ready_node_is_down_whatever_its_status_says():
     effect = "so its addresses are probably offline; node-a had them last"
     assert lines(status) == [
         f"3 nodes are not ready; {UNKNOWN}",
-        *(f"{name} LOOK NotReady: {cause}; {remedy}" for name in NODES),
-        f"web DOWN NoReadyNode: Kubernetes calls none of its nodes ready, {effect}",
+        *(f"{name} WARNING NotReady: {cause}; {remedy}" for name in NODES),
+        f"web ERROR NoReadyNode: Kubernetes calls none of its nodes ready, {effect}",
     ]
     (shown,) = status.groups
     assert ({(one.ready, one.message) for one in shown.members}, shown.successor) == ({(False, cause)}, "")
@@ -155,9 +155,9 @@ def test_a_host_that_does_not_answer_is_no_ready_member(state, off, avoids, rese
     marks = (mark, replace(mark, time=ago(6), note="too old"), replace(mark, about="node-c", note="another"))
     status = evaluate(snapshot(avoiding(state, "node-b", reason=off), marks=marks), NOW)
     assert lines(status)[1:] == [
-        f"node-b LOOK Avoided: it stopped answering node-a 5s ago{avoids}{resets}; {CHECK_HOST}",
-        f"web LOOK Avoided: node-b does not answer pings; {CHECK_HOST}",
-        "node-b NOTE Marked: two pods",
+        f"node-b WARNING Avoided: it stopped answering node-a 5s ago{avoids}{resets}; {CHECK_HOST}",
+        f"web WARNING Avoided: node-b does not answer pings; {CHECK_HOST}",
+        "node-b INFO Marked: two pods",
     ]
     (shown,) = status.groups
     member = shown.member("node-b")
@@ -169,32 +169,32 @@ def test_a_drained_host_that_does_not_answer_concerns_only_a_group_without_anoth
     drained = node("node-b", maintenance=True)
     assert said(drained, avoiding("Dead", "node-b"))[0] == f"node-b is down for 5s; {SERVED}"
     both = said(drained, avoiding("Dead", "node-b", "node-c"))
-    assert f"web LOOK Avoided: node-b and node-c do not answer pings; {CHECK_HOST}" in both
+    assert f"web WARNING Avoided: node-b and node-c do not answer pings; {CHECK_HOST}" in both
 
 
 OF_A_NODE = {
-    "LOOK SidecarNotRunning: the sidecar does not run; look at the node's pod": (
+    "WARNING SidecarNotRunning: the sidecar does not run; look at the node's pod": (
         f"{UNKNOWN}; kubecarp does not run on node-a",
         carp_node("node-a", running=False),
     ),
-    "LOOK OutdatedView: its view of the Services is old, because it lags": (NODE, reporting(outdatedView="it lags")),
-    "LOOK Problem: full disk": (NODE, reporting(problems=["full disk"])),
-    "LOOK NotReporting: no agent has reported, but 1 group should run; look at the node's pod": (
+    "WARNING OutdatedView: its view of the Services is old, because it lags": (NODE, reporting(outdatedView="it lags")),
+    "WARNING Problem: full disk": (NODE, reporting(problems=["full disk"])),
+    "WARNING NotReporting: no agent has reported, but 1 group should run; look at the node's pod": (
         f"{UNKNOWN}; node-a needs attention",
         carp_node("node-a", entries=(entry("web"),), reported=False),
     ),
-    "NOTE Maintenance: it takes no addresses while another member can": (WELL, node("node-a", maintenance=True)),
-    "NOTE Cordoned: it hands over what it has, except groups with onCordon: Keep": (
+    "INFO Maintenance: it takes no addresses while another member can": (WELL, node("node-a", maintenance=True)),
+    "INFO Cordoned: it hands over what it has, except groups with onCordon: Keep": (
         WELL,
         node("node-a", cordoned=True),
     ),
-    "LOOK OutdatedProxy: why": (NODE, reporting(detour={"outdatedProxy": "why"})),
-    "NOTE DetourProblem: why": (f"{SERVED}; the detour has a problem", reporting(detour={"problems": ["why"]})),
-    "NOTE Warning: why (affects 10.0.0.5 of web)": (
+    "WARNING OutdatedProxy: why": (NODE, reporting(detour={"outdatedProxy": "why"})),
+    "INFO DetourProblem: why": (f"{SERVED}; the detour has a problem", reporting(detour={"problems": ["why"]})),
+    "INFO Warning: why (affects 10.0.0.5 of web)": (
         f"{SERVED}; a node has a warning",
         carp_node("node-a", report("web", warnings=["why"])),
     ),
-    "NOTE ClientsWouldHang: waiting clients could hang after a failover: why (affects 10.0.0.5 of web)": (
+    "INFO ClientsWouldHang: waiting clients could hang after a failover: why (affects 10.0.0.5 of web)": (
         f"{SERVED}; waiting clients could hang after a failover",
         carp_node("node-a", report("web", clientList={"state": "Failing", "reason": "why"})),
     ),
@@ -211,13 +211,13 @@ def test_the_finding_of_a_node_shows_also_for_its_group_alone(finding):
 def test_ready_nodes_that_answer_no_ping_are_named(hosts, named):
     unknown = reporting(detour={"unknownHosts": [f"node-{letter}" for letter in hosts]})
     assert said(node("node-d"), unknown)[1:] == [
-        f"node-a NOTE NoPing: its pings to {named} get no answer; allow them between the nodes"
+        f"node-a INFO NoPing: its pings to {named} get no answer; allow them between the nodes"
     ]
 
 
 def test_a_host_that_is_back_gets_a_note_while_rules_avoid_it():
     note = "it answers again, but new connections still avoid its pods until Kubernetes has dropped the former ones"
-    assert said(avoiding("Returning", "node-b")) == [WELL, f"node-b NOTE Avoided: {note}"]
+    assert said(avoiding("Returning", "node-b")) == [WELL, f"node-b INFO Avoided: {note}"]
     assert said(avoiding("Returning", "node-b", reason="off")) == [WELL]
 
 
@@ -228,12 +228,12 @@ def test_a_logged_warning_shows_for_a_quarter_of_an_hour_and_only_with_its_group
     ]
     body = reporting(loggedWarnings=logged, groups=[report("other", warnings=["of another group"])])
     assert said(body, names=["web"])[1:] == [
-        "node-a NOTE Logged: 5s ago, its sidecar logged: why",
-        "node-a NOTE Logged: 6s ago, its sidecar logged about web: why",
+        "node-a INFO Logged: 5s ago, its sidecar logged: why",
+        "node-a INFO Logged: 6s ago, its sidecar logged about web: why",
     ]
     assert said(body)[1::3] == [
-        "node-a NOTE Warning: of another group",
-        "node-a NOTE Logged: 7s ago, its sidecar logged about other: why",
+        "node-a INFO Warning: of another group",
+        "node-a INFO Logged: 7s ago, its sidecar logged about other: why",
     ]
 
 
@@ -243,13 +243,13 @@ def test_one_cause_on_several_nodes_or_services_is_named_once():
     services = [with_condition(service(name, "10.0.0.5"), "kubecarp.io/Spread", why) for name, why in reasons.items()]
     assert said(*off, *services) == [
         f"{SERVED}; 2 Services are not spread",
-        "node-a NOTE DetourOff: x (also on node-b)",
-        "node-c NOTE DetourOff: y",
-        "default/one NOTE NotSpread: one node serves it alone: why (also default/two)",
+        "node-a INFO DetourOff: x (also on node-b)",
+        "node-c INFO DetourOff: y",
+        "default/one INFO NotSpread: one node serves it alone: why (also default/two)",
     ]
     assert said(services[0]) == [
         f"{SERVED}; 1 Service is not spread",
-        "default/one NOTE NotSpread: one node serves it alone: why",
+        "default/one INFO NotSpread: one node serves it alone: why",
     ]
 
 
@@ -267,17 +267,20 @@ def test_services_that_do_not_get_what_they_ask_for_are_counted(names, headline)
     bodies = [service(name, waiting="full") for name in names] + [egress(2 * name, "Pending") for name in names]
     assert said(egress("idle", "NoPods"), *bodies) == [
         headline,
-        *(f"default/{name} LOOK PoolExhausted: full" for name in names),
-        *(f"default/{2 * name} LOOK Pending: egress: why" for name in names),
-        "default/idle NOTE NoPods: egress: why",
+        *(f"default/{name} WARNING PoolExhausted: full" for name in names),
+        *(f"default/{2 * name} WARNING Pending: egress: why" for name in names),
+        "default/idle INFO NoPods: egress: why",
     ]
 
 
 @pytest.mark.parametrize(
     "reason, finding",
     [
-        ("", "LOOK NotSeen: the operator has not looked at it yet; does it run, and with loadBalancer.enabled=true?"),
-        ("Invalid", "LOOK Invalid: why"),
+        (
+            "",
+            "WARNING NotSeen: the operator has not looked at it yet; does it run, and with loadBalancer.enabled=true?",
+        ),
+        ("Invalid", "WARNING Invalid: why"),
         (PoolReason.REVERSED, f"NOTE {PoolReason.REVERSED}: why"),
     ],
 )
@@ -300,17 +303,19 @@ def test_the_operator_is_silent_after_twenty_seconds_and_gone_after_ten():
 
     assert after(19) == after(9, uninstalled=True) == []
     remedy = "what is shown may be old. Failover does not need it; look at its pod"
-    assert after(20) == [f"operator LOOK OperatorSilent: the operator has been silent for 20s: {remedy}"]
+    assert after(20) == [f"operator WARNING OperatorSilent: the operator has been silent for 20s: {remedy}"]
     remedy = "so the groups show their last status; install the chart again, or delete them"
-    assert after(10, uninstalled=True) == [f"operator LOOK Uninstalled: it is gone with the agents, {remedy}"]
+    assert after(10, uninstalled=True) == [f"operator WARNING Uninstalled: it is gone with the agents, {remedy}"]
 
 
-@pytest.mark.parametrize("ready, headline, level", [(0, "; pods of kubecarp do not start", "LOOK"), (1, "", "NOTE")])
-def test_pods_that_do_not_start_need_attention_if_none_is_ready(ready, headline, level):
+@pytest.mark.parametrize(
+    "ready, headline, severity", [(0, "; pods of kubecarp do not start", "WARNING"), (1, "", "INFO")]
+)
+def test_pods_that_do_not_start_need_attention_if_none_is_ready(ready, headline, severity):
     workload = Workload(name="agent", namespace="carp", component="agent", desired=3, existing=3, ready=ready)
     problems = tuple(PodProblem(workload, word, "why") for word in "AB")
     status = evaluate(Snapshot(groups=(), nodes=None, pod_problems=problems), NOW)
-    assert lines(status) == [f"no CarpGroups{headline}", f"agent {level} A: why", f"agent {level} B: why"]
+    assert lines(status) == [f"no CarpGroups{headline}", f"agent {severity} A: why", f"agent {severity} B: why"]
     assert status.hidden == {"nodes"}
 
 
@@ -330,13 +335,13 @@ def test_a_pod_that_is_replaced_gives_notes_and_one_whose_agent_stays_unready_a_
     degraded = group("web", *away, conditions={"Degraded": ("True", "MemberNotReady", "why")})
     assert said(degraded, carp_node("node-b", running=False), node_pods={"node-b": NodePod("pod", "carp", NOW)}) == [
         WELL,
-        "node-b NOTE Updating: its pod of kubecarp is starting or being replaced",
-        "web NOTE Updating: the pod of kubecarp on node-b is starting or being replaced",
+        "node-b INFO Updating: its pod of kubecarp is starting or being replaced",
+        "web INFO Updating: the pod of kubecarp on node-b is starting or being replaced",
     ]
     fault = "its agent is not ready: it does not reach the API server, or its pod fails"
     assert said(node_pods={"node-b": NodePod("pod", "carp", agent_overdue_at=0)}) == [
         f"{SERVED}; node-b needs attention",
-        f"node-b LOOK NotReporting: {fault}; `kubectl -n carp logs pod -c agent` says why",
+        f"node-b WARNING NotReporting: {fault}; `kubectl -n carp logs pod -c agent` says why",
     ]
 
 
@@ -346,7 +351,7 @@ def test_a_group_that_starts_in_a_young_pod_says_nothing_of_a_replacement(reason
     degraded = group("web", *starting, conditions={"Degraded": ("True", "MemberNotReady", "why")})
     assert said(degraded, node_pods={"node-b": NodePod("pod", "carp", NOW - 30)}) == [
         WELL,
-        "web NOTE Updating: it is still starting on node-b",
+        "web INFO Updating: it is still starting on node-b",
     ]
 
 
@@ -355,5 +360,5 @@ def test_a_new_group_does_not_show_what_was_logged_about_a_deleted_one_of_the_sa
     new["metadata"]["creationTimestamp"] = ago(30)
     logged = [{"program": "sidecar", "message": "why", "time": ago(age_s), "group": "web"} for age_s in (31, 30)]
     assert said(new, reporting(loggedWarnings=logged))[1:] == [
-        "node-a NOTE Logged: 30s ago, its sidecar logged about web: why"
+        "node-a INFO Logged: 30s ago, its sidecar logged about web: why"
     ]

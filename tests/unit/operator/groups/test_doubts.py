@@ -7,11 +7,12 @@ import pytest
 
 from carp_common.documents.schema import read
 from carp_common.objects.group import GroupStatus
+from carp_common.status.severity import Severity
 from carp_operator.api.group import format_time
 from carp_operator.api.node import read_carp_node
 from carp_operator.cli.health.evaluation import evaluate
 from carp_operator.cli.health.evidence import Evidence
-from carp_operator.cli.health.findings import Level, worst
+from carp_operator.cli.health.findings import worst
 from carp_operator.cli.model.node_pods import NodePod
 from carp_operator.cli.model.snapshot import Snapshot, read_group_snapshot
 from carp_operator.controller.cache import Kind
@@ -121,7 +122,7 @@ def observe(sign):
         Effect.REPORT_IGNORED: member["state"] == "Unknown",
         Effect.MEMBER_NOT_READY: not member["ready"],
         Effect.SERVICES_OUTDATED: doubt_about("a", unheard_members(read(GroupStatus, status)), carp_nodes),
-        Effect.FINDING: worst(findings) > Level.NOTE,
+        Effect.FINDING: worst(findings) > Severity.INFO,
         Effect.NO_OTHER_FINDINGS: WARNING not in [one.sentence for one in findings],
     }
     assert seen.keys() == set(Effect)
