@@ -109,7 +109,7 @@ def command(
     )
     of_status = _findings_of_status(session)
     # The word of these findings is their subject, so this has the groups whose outage is printed.
-    explained = {finding.word for finding in of_status if finding.severity is Severity.ERROR}
+    explained = {finding.code for finding in of_status if finding.severity is Severity.ERROR}
     answered, unanswered = (0, []) if no_connect else _check_services(cluster, snapshot, explained)
     # The status and the checks can find the same fault, such as that of a Service's egress.
     findings = dict.fromkeys(
@@ -154,7 +154,7 @@ def _skipped(snapshot: Snapshot) -> str:
 
 
 def _label(finding: Finding) -> str:
-    return f"{finding.word} (note):" if finding.severity is Severity.INFO else f"{finding.word}:"
+    return f"{finding.code} (note):" if finding.severity is Severity.INFO else f"{finding.code}:"
 
 
 def _findings_of_status(session: Session) -> list[Finding]:
@@ -164,7 +164,7 @@ def _findings_of_status(session: Session) -> list[Finding]:
         snapshot = session.snapshot()
     except OperatorError as error:  # The other checks need fewer rights.
         by_workload = evaluate_pods(cluster.pod_problems())
-        of_pods = [replace(one, word=name) for name, found in by_workload.items() for one in found]
+        of_pods = [replace(one, code=name) for name, found in by_workload.items() for one in found]
         return [*of_pods, Finding(Severity.INFO, "status", f"not checked, because {error}")]
     return _evaluate(session, snapshot)
 
@@ -174,9 +174,9 @@ def _evaluate(session: Session, snapshot: Snapshot) -> list[Finding]:
     snapshot = StaticPods(session).add_answers(snapshot)
     status = evaluate(snapshot, now, recent_s=math.inf).without_repeats()
     return [
-        replace(finding, word=subject)
+        replace(finding, code=subject)
         for subject, finding in status.by_urgency()
-        if finding.word not in (Note.MAINTENANCE, Note.CORDONED, Note.DRAINING)
+        if finding.code not in (Note.MAINTENANCE, Note.CORDONED, Note.DRAINING)
     ]
 
 
@@ -217,7 +217,7 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
     yield from _check_specs(cluster, snapshot)
     yield from _check_dead_pods(cluster)
     for service in cluster.services(any_type=True):
-        yield from (replace(finding, word=service.key) for finding in egress_findings(service))
+        yield from (replace(finding, code=service.key) for finding in egress_findings(service))
     checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[Finding]]]] = [
         (
             "kube-proxy",

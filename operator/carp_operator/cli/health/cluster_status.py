@@ -171,12 +171,12 @@ class ClusterStatus:
             yield "pods of kubecarp do not start"
         if worst(self.write_findings) > Severity.INFO:
             yield "the API server refuses writes of kubecarp"
-        yield from (_OPERATOR_HEADLINES[finding.word] for finding in self.operator_findings)
+        yield from (_OPERATOR_HEADLINES[finding.code] for finding in self.operator_findings)
         nodes = _failing(self.node_findings, {node.name for node in self.lost_nodes})
         stopped = [
             name
             for name in nodes
-            if any(one.word == Note.SIDECAR_NOT_RUNNING for one in self.node_findings[name])
+            if any(one.code == Note.SIDECAR_NOT_RUNNING for one in self.node_findings[name])
         ]
         if stopped:
             yield f"kubecarp does not run on {named(stopped, 'node')}"
@@ -189,7 +189,7 @@ class ClusterStatus:
             yield from _statement(names, kind, "{} needs attention", "{} need attention")
         if self.not_spread:
             yield count(self.not_spread, "Service is not spread", "Services are not spread")
-        codes = {finding.word for findings in self.node_findings.values() for finding in findings}
+        codes = {finding.code for findings in self.node_findings.values() for finding in findings}
         yield from (text for code, text in _NOTE_HEADLINES.items() if code in codes)
         if any(group.is_unseen for group in self.groups):
             yield "the static pods were not checked"

@@ -48,7 +48,7 @@ class Finding:
     """
 
     severity: Severity
-    word: str
+    code: str
     """The reason code, in CamelCase."""
     sentence: str
     """The message for the user."""

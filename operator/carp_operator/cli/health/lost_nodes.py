@@ -64,7 +64,7 @@ def find_lost_nodes(
         if member.reason == MemberReason.SILENT
     }
     for name, findings in node_findings.items():
-        if any(finding.word == Note.NOT_READY for finding in findings):
+        if any(finding.code == Note.NOT_READY for finding in findings):
             lost[name] = LostNode(name, "not ready")
     relevant = {*node_findings, *(member.node for member in members)}
     avoided = find_avoided(snapshot.nodes or {}, snapshot.carp_nodes)

@@ -100,7 +100,7 @@ class _Rules:
         self._failed_nodes = {
             name
             for name, findings in status.node_findings.items()
-            if worst(one for one in findings if one.word in _CAUSES_OF_UNREADY_MEMBERS)
+            if worst(one for one in findings if one.code in _CAUSES_OF_UNREADY_MEMBERS)
             > Severity.INFO
         }
         self._late_groups = sum(Note.OPERATOR_LATE in self._codes(name) for name in self._groups)
@@ -110,19 +110,19 @@ class _Rules:
 
     def of_group(self, name: str, finding: Finding) -> str | None:
         group = self._groups[name]
-        if finding.word == Note.OPERATOR_LATE and self._late_groups > 1:
+        if finding.code == Note.OPERATOR_LATE and self._late_groups > 1:
             return _LATE
-        if finding.word == Reason.NOT_STORED and self._awaits_refused_write(group):
+        if finding.code == Reason.NOT_STORED and self._awaits_refused_write(group):
             return _AWAITS_WRITE
         has_own_finding = finding.cause.code in self._codes(name) & _CAUSES_OF_OUTAGES
-        if finding.word == Reason.MASTER_CANNOT_SERVE and has_own_finding:
+        if finding.code == Reason.MASTER_CANNOT_SERVE and has_own_finding:
             return _outage_without_cause(group, finding.names_of(Kind.HEALTH_CHECK))
-        return _briefs_after_node_failures(group, self._failed_nodes).get(finding.word)
+        return _briefs_after_node_failures(group, self._failed_nodes).get(finding.code)
 
     def of_node(self, name: str, finding: Finding) -> str | None:
-        if finding.word == Note.NOT_READY:
+        if finding.code == Note.NOT_READY:
             # Kubernetes calls a dead node not ready some time after it has stopped answering pings.
-            pings = (one for one in self._status.node_findings[name] if one.word == Note.AVOIDED)
+            pings = (one for one in self._status.node_findings[name] if one.code == Note.AVOIDED)
             return "" if worst(pings) > Severity.INFO else None
         if finding.cause.code == Code.MASTER_CANNOT_SERVE:
             groups = finding.names_of(Kind.GROUP)
@@ -132,17 +132,17 @@ class _Rules:
     def of_pool(self, name: str, finding: Finding) -> str | None:
         """Return "" to drop a pool's finding that a waiting Service also has, or else None."""
         is_repeat = any(
-            other.word == finding.word and name in other.names_of(Kind.POOL)
+            other.code == finding.code and name in other.names_of(Kind.POOL)
             for findings in self._status.service_findings.values()
             for other in findings
         )
         return "" if is_repeat else None
 
     def of_service(self, _key: str, finding: Finding) -> str | None:
-        if finding.word == ServiceReason.GROUP_REFUSED and self._has_refused_group:
+        if finding.code == ServiceReason.GROUP_REFUSED and self._has_refused_group:
             return "it waits for its CarpGroup, which cannot run"
         is_listed = self._refused_kinds & {Written.GROUP, Written.GROUP_STATUS}
-        return _AWAITS_WRITE if finding.word == ServiceReason.WRITE_REFUSED and is_listed else None
+        return _AWAITS_WRITE if finding.code == ServiceReason.WRITE_REFUSED and is_listed else None
 
     def of_write(self, finding: Finding) -> str | None:
         """Return a short message for a refused write with the same error as an earlier one.
@@ -166,7 +166,7 @@ class _Rules:
         return bool(self._refused_writes & {ObjectRef(Written.KEY, group.name), *nodes})
 
     def _codes(self, group: str) -> set[str]:
-        return {finding.word for finding in self._status.group_findings.get(group, ())}
+        return {finding.code for finding in self._status.group_findings.get(group, ())}
 
 
 def _outage_without_cause(group: GroupSnapshot, failing_checks: Collection[str]) -> str:

@@ -131,7 +131,7 @@ def _messages(detail: PoolDetail) -> list[tuple[str, Finding]]:
     Causes that the output's line "State" already shows are left out.
     """
     own = (finding for subject, finding in detail.findings if subject == f"pool {detail.pool.name}")
-    in_state = {finding.cause: finding.word for finding in own if finding.word != Note.NOT_SEEN}
+    in_state = {finding.cause: finding.code for finding in own if finding.code != Note.NOT_SEEN}
     usage = detail.pool.status
     # A full pool has no finding. Its state says that it is full, unless it has a fault.
     is_full = not in_state and usage.assigned >= usage.total > 0
@@ -139,7 +139,7 @@ def _messages(detail: PoolDetail) -> list[tuple[str, Finding]]:
     messages = []
     for subject, finding in detail.findings:
         pools = finding.names_of(Kind.POOL)
-        if detail.pool.name in pools and finding.word in reasons:
+        if detail.pool.name in pools and finding.code in reasons:
             waiting = f"it waits for an address of CarpPool {' or '.join(pools)}"
             messages.append((subject, replace(finding, brief=waiting).shortened()))
         elif finding.cause not in in_state and finding.brief != "":

@@ -56,12 +56,12 @@ def conclusions(snapshot, status):
     causes = [finding.cause for _, finding in pairs]
     return {
         "headline": status.headline,
-        "findings": [(subject, one.severity, one.word, one.objects) for subject, one in pairs],
+        "findings": [(subject, one.severity, one.code, one.objects) for subject, one in pairs],
         "causes": [(cause.code, causes.index(cause)) for cause in causes],
         "repeats": [one.brief for _, one in pairs],
-        "printed": [(subject, one.word) for subject, one in merge_by_cause(status.without_repeats().by_urgency())],
+        "printed": [(subject, one.code) for subject, one in merge_by_cause(status.without_repeats().by_urgency())],
         "pools": [
-            [(subject, one.word) for subject, one in find_pool_detail(pool, snapshot, status).findings]
+            [(subject, one.code) for subject, one in find_pool_detail(pool, snapshot, status).findings]
             for pool in snapshot.pools
         ],
     }
@@ -73,7 +73,7 @@ def test_a_fault_gives_the_released_result_whatever_its_messages_say(fault):
     api = cluster_with(fault)
     snapshot, status = evaluated(api)
     expected = conclusions(snapshot, status)
-    assert (run(api, "status", "--check")[0], {one.word for _, one in status.by_urgency()}) == (exit_code, reasons)
+    assert (run(api, "status", "--check")[0], {one.code for _, one in status.by_urgency()}) == (exit_code, reasons)
 
     api.objects = reworded(api.objects)
     assert conclusions(*evaluated(api)) == expected

@@ -38,7 +38,7 @@ def snapshot(*bodies, **fields):
 
 
 def lines(status):
-    found = (f"{subject} {one.severity.name} {one.word}: {one.sentence}" for subject, one in status.by_urgency())
+    found = (f"{subject} {one.severity.name} {one.code}: {one.sentence}" for subject, one in status.by_urgency())
     return [status.headline, *found]
 
 
