@@ -126,7 +126,7 @@ def _read(path: str) -> str:
     try:
         return read_text(path, _MAX_FILE_BYTES)
     except BadFile as error:
-        raise ApiError(f"{path} {error.sentence}") from error
+        raise ApiError(f"{path} {error.message}") from error
 
 
 class ApiHealth:

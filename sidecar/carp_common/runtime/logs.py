@@ -32,15 +32,15 @@ A single message could otherwise list the problems of all CARP groups of a node.
 """
 
 
-def log_event(logger: logging.Logger, level: int, sentence: str, /, **fields: Any) -> None:
-    """Log the message ``sentence`` with structured fields, such as ``group`` or ``reason``.
+def log_event(logger: logging.Logger, level: int, message: str, /, **fields: Any) -> None:
+    """Log ``message`` with structured fields, such as ``group`` or ``reason``.
 
     Fields whose value is None are omitted. A trailing underscore is removed from a name, so that
     you can write ``from_``.
     """
     if logger.isEnabledFor(level):
         kept = {name.rstrip("_"): value for name, value in fields.items() if value is not None}
-        logger.log(level, "%s", sentence, extra={"fields": kept})
+        logger.log(level, "%s", message, extra={"fields": kept})
 
 
 class JsonFormatter(logging.Formatter):
@@ -129,9 +129,8 @@ class BackgroundLogHandler(QueueHandler):
 class Log:
     """A thread-safe JSON logger for the programs ``carp-agent`` and ``carp-detour``.
 
-    It writes to the file descriptor ``fd``. Every line has ``name`` as its ``logger`` field. The
-    parameter ``sentence`` of the methods is the message. Keyword arguments of the methods become
-    JSON fields.
+    It writes to the file descriptor ``fd``. Every line has ``name`` as its ``logger`` field.
+    Keyword arguments of the methods become JSON fields.
     """
 
     def __init__(self, level: str = "info", *, fd: int = 1, name: str = "carp_agent") -> None:
@@ -145,17 +144,17 @@ class Log:
         self.warnings = LoggedWarnings()
         self._logger.addHandler(self.warnings)
 
-    def debug(self, sentence: str, **fields: Any) -> None:
-        self._log(logging.DEBUG, sentence, fields)
+    def debug(self, message: str, /, **fields: Any) -> None:
+        self._log(logging.DEBUG, message, fields)
 
-    def info(self, sentence: str, **fields: Any) -> None:
-        self._log(logging.INFO, sentence, fields)
+    def info(self, message: str, /, **fields: Any) -> None:
+        self._log(logging.INFO, message, fields)
 
-    def warning(self, sentence: str, **fields: Any) -> None:
-        self._log(logging.WARNING, sentence, fields)
+    def warning(self, message: str, /, **fields: Any) -> None:
+        self._log(logging.WARNING, message, fields)
 
-    def error(self, sentence: str, **fields: Any) -> None:
-        self._log(logging.ERROR, sentence, fields)
+    def error(self, message: str, /, **fields: Any) -> None:
+        self._log(logging.ERROR, message, fields)
 
     def crash(self, what: str, error: BaseException) -> None:
         """Log an unexpected exception (a bug) with its traceback.

@@ -48,12 +48,12 @@ _UNSUPPORTED_TYPES = {
 class BadFile(ConfigError):
     """A file cannot be used.
 
-    ``sentence`` is the error message without the path, such as "is larger than 1 MB".
+    ``message`` is the error message without the path, such as "is larger than 1 MB".
     """
 
-    def __init__(self, path: str, sentence: str) -> None:
-        super().__init__([Problem(path, sentence)])
-        self.sentence = sentence
+    def __init__(self, path: str, message: str) -> None:
+        super().__init__([Problem(path, message)])
+        self.message = message
 
 
 class UnreadableFile(BadFile):

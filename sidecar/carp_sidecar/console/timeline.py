@@ -87,7 +87,7 @@ def _read_logs(history: History, paths: Sequence[str]) -> None:
             if not history.read(stem if is_ambiguous else names[stem], read_log(path)):
                 problems.append(f"{'standard input' if path == '-' else path} {_NOT_UNDERSTOOD}")
         except BadFile as error:
-            raise CommandFailed(f"{path} {error.sentence}") from error
+            raise CommandFailed(f"{path} {error.message}") from error
     has_failed = len(problems) == len(stems)
     for problem in problems[:-1] if has_failed else problems:
         sys.stderr.write(f"carp-sidecar: {printable(problem)}\n")

@@ -193,7 +193,7 @@ def _load_key(folder: Path, converted: set[str], path: str) -> bytes:
             key_path, _MAX_KEY_BYTES, if_missing=how_to_get_a_key(shell_quote(key_path))
         )
     except BadFile as error:
-        raise ValueError(f"{key_path} {error.sentence}") from error
+        raise ValueError(f"{key_path} {error.message}") from error
     if mode & 0o077:
         raise ValueError(
             f"{key_path} can be read by others (mode {mode:04o}); run: "

@@ -144,7 +144,7 @@ def _check_static_pods(session: Session) -> int:
 
 
 def _show(findings: Iterable[Finding]) -> None:
-    Screen().show(message_table((_label(finding), finding.sentence, "") for finding in findings))
+    Screen().show(message_table((_label(finding), finding.message, "") for finding in findings))
 
 
 def _skipped(snapshot: Snapshot) -> str:

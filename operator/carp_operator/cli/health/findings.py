@@ -43,14 +43,14 @@ class ObjectRef(NamedTuple):
 class Finding:
     """One problem, or one fact that the user should know.
 
-    ``ClusterStatus`` files each finding under its *subject*, such as a node or a group. The names
-    ``word`` and ``sentence`` are those of the fields in the JSON output.
+    ``ClusterStatus`` files each finding under its *subject*, such as a node or a group. In the
+    JSON output, the code is called ``word`` and the message ``sentence``.
     """
 
     severity: Severity
     code: str
     """The reason code, in CamelCase."""
-    sentence: str
+    message: str
     """The message for the user."""
     is_risk: bool = False
     """Whether this note is a warning of a node's program that clients could notice."""
@@ -68,14 +68,14 @@ class Finding:
 
     def __post_init__(self) -> None:
         if not self.cause.code and not self.cause.facts:
-            object.__setattr__(self, "cause", Cause("", (self.sentence,)))
+            object.__setattr__(self, "cause", Cause("", (self.message,)))
 
     def shortened(self) -> Self:
         """Return the finding as it is printed: its ``brief``, or else its message and remedy."""
         if not self.brief:
-            message = f"{self.sentence}; {self.remedy}" if self.remedy else self.sentence
-            return replace(self, sentence=message, remedy="")
-        return replace(self, sentence=self.brief, cause=Cause("", (self.brief,)))
+            message = f"{self.message}; {self.remedy}" if self.remedy else self.message
+            return replace(self, message=message, remedy="")
+        return replace(self, message=self.brief, cause=Cause("", (self.brief,)))
 
     def names_of(self, *kinds: str) -> list[str]:
         """Return the names of the ``objects`` that have one of these kinds."""

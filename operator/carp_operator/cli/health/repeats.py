@@ -74,9 +74,9 @@ def merge_by_cause(pairs: Iterable[tuple[str, Finding]]) -> list[tuple[str, Find
     for by_subject in by_cause.values():
         first, *others = by_subject
         finding = by_subject[first]
-        message = finding.sentence + (f" (also {listed(others)})" if others else "")
+        message = finding.message + (f" (also {listed(others)})" if others else "")
         merged.append(
-            (first, replace(finding, severity=worst(by_subject.values()), sentence=message))
+            (first, replace(finding, severity=worst(by_subject.values()), message=message))
         )
     return merged
 
@@ -153,7 +153,7 @@ class _Rules:
         if finding is not first:
             return ""
         names = listed(target.name for one in others for target in one.objects)
-        return f"{finding.sentence}; the same holds for {names}" if names else None
+        return f"{finding.message}; the same holds for {names}" if names else None
 
     def _awaits_refused_write(self, group: GroupSnapshot) -> bool:
         """Return whether the group's key or the CarpNode of a member is among the refused writes.

@@ -123,7 +123,7 @@ def _findings(status: ClusterStatus, group: str, *, merge: bool = False) -> tupl
     pairs = [("", finding) for finding in own]
     pairs += [(node, one) for node, found in status.node_findings.items() for one in found]
     return tuple(
-        replace(finding, sentence=f"{node}: {finding.sentence}") if node else finding
+        replace(finding, message=f"{node}: {finding.message}") if node else finding
         for node, finding in (merge_by_cause(pairs) if merge else pairs)
     )
 

@@ -65,7 +65,7 @@ def read_documents(paths: Iterable[str], note: Callable[[Problem], None]) -> lis
             try:
                 documents, warnings = read_yaml(file, _Loader)
             except UnreadableFile as error:
-                raise OperatorError(f"{file} {error.sentence}") from error
+                raise OperatorError(f"{file} {error.message}") from error
             for warning in warnings:
                 note(warning)
             objects += [Document(file, body) for body in _flatten_lists(file, documents)]

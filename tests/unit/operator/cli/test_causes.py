@@ -82,7 +82,7 @@ def test_a_fault_gives_the_released_result_whatever_its_messages_say(fault):
     # The plugin's own messages decide nothing either.
     own = {
         field: {
-            subject: tuple(replace(one, sentence="?") for one in found)
+            subject: tuple(replace(one, message="?") for one in found)
             for subject, found in getattr(status, field).items()
         }
         for field in ("group_findings", "node_findings", "service_findings", "pool_findings")

@@ -38,7 +38,7 @@ def snapshot(*bodies, **fields):
 
 
 def lines(status):
-    found = (f"{subject} {one.severity.name} {one.code}: {one.sentence}" for subject, one in status.by_urgency())
+    found = (f"{subject} {one.severity.name} {one.code}: {one.message}" for subject, one in status.by_urgency())
     return [status.headline, *found]
 
 
@@ -327,7 +327,7 @@ def test_nodes_without_a_report_are_listed_but_are_no_fault():
 @pytest.mark.parametrize("reason, cause", [("Pending", "the pool is full"), ("NoSelector", "why")])
 def test_egress_that_only_waits_for_an_address_says_why_there_is_none(reason, cause):
     body = with_condition(service("web", waiting="the pool is full"), "kubecarp.io/Egress", reason)
-    assert [one.sentence for one in egress_findings(read_service(body))] == [f"egress: {cause}"]
+    assert [one.message for one in egress_findings(read_service(body))] == [f"egress: {cause}"]
 
 
 def test_a_pod_that_is_replaced_gives_notes_and_one_whose_agent_stays_unready_a_warning():

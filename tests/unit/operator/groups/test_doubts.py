@@ -123,7 +123,7 @@ def observe(sign):
         Effect.MEMBER_NOT_READY: not member["ready"],
         Effect.SERVICES_OUTDATED: doubt_about("a", unheard_members(read(GroupStatus, status)), carp_nodes),
         Effect.FINDING: worst(findings) > Severity.INFO,
-        Effect.NO_OTHER_FINDINGS: WARNING not in [one.sentence for one in findings],
+        Effect.NO_OTHER_FINDINGS: WARNING not in [one.message for one in findings],
     }
     assert seen.keys() == set(Effect)
     return {effect for effect, is_seen in seen.items() if is_seen}, shown
