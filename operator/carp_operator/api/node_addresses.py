@@ -37,7 +37,7 @@ class DetectedAddress(NamedTuple):
     program: str
     address: str
 
-    def complaint(self, node: str, *, is_own: bool = False) -> str:
+    def warning(self, node: str, *, is_own: bool = False) -> str:
         """Build the warning that this address is also a virtual IP of a group.
 
         ``is_own`` says that the node really has the address, so the program is not at fault.

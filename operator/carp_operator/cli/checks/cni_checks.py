@@ -40,9 +40,7 @@ def check_nodes(
         for detected in node.detected:
             if detected.address in virtual:
                 is_own = carp_node is not None and carp_node.has_own(detected.address)
-                yield Finding(
-                    Severity.ERROR, node.name, detected.complaint(node.name, is_own=is_own)
-                )
+                yield Finding(Severity.ERROR, node.name, detected.warning(node.name, is_own=is_own))
 
 
 def check_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:

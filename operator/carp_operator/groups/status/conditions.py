@@ -391,7 +391,7 @@ def _used_as_node_address(inputs: StatusInput) -> Iterator[_Problem]:
                 carp_node = inputs.carp_nodes.get(node.name)
                 is_own = carp_node is not None and carp_node.has_own(detected.address)
                 yield _Problem(
-                    Reason.USED_AS_NODE_ADDRESS, detected.complaint(node.name, is_own=is_own)
+                    Reason.USED_AS_NODE_ADDRESS, detected.warning(node.name, is_own=is_own)
                 )
 
 
