@@ -17,8 +17,8 @@ from carp_common.runtime.enumerations import join_names
 from carp_common.status.severity import Severity
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.service import Service
+from carp_operator.cli.checks.results import CheckResult
 from carp_operator.cli.checks.share_checks import TIMEOUT_S, Trial, try_shares
-from carp_operator.cli.health.findings import Finding
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.text import listed
 from carp_operator.groups.doubts import unheard_members
@@ -56,7 +56,7 @@ def connect(address: str, port: int) -> int:
 
 def check_services(
     snapshot: Snapshot, policies_of: Policies, explained: Container[str] = ()
-) -> tuple[int, list[Finding]]:
+) -> tuple[int, list[CheckResult]]:
     """Return how many addresses of Services answer, and a note for each one that does not.
 
     ``explained`` names the groups whose outages the caller prints before these notes.
@@ -80,17 +80,17 @@ def check_services(
                 + _spread_hint(target, error, policies_of)
             )
             message = f"{target} {result} from this computer; {cause}"
-            findings.append(Finding(Severity.INFO, target.service.key, message))
+            findings.append(CheckResult(Severity.INFO, target.service.key, message))
         elif any(trial.errors):
             findings.append(
-                Finding(Severity.INFO, target.service.key, _partly_failing(target, trial))
+                CheckResult(Severity.INFO, target.service.key, _partly_failing(target, trial))
             )
     if answered and (node := _own_node(snapshot)):
         message = (
             "this computer is that node, whose kube-proxy leads straight to the pods; to test the "
             "addresses, run this command on a computer outside the cluster"
         )
-        findings.append(Finding(Severity.INFO, node, message))
+        findings.append(CheckResult(Severity.INFO, node, message))
     return answered, findings
 
 

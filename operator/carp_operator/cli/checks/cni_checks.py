@@ -18,7 +18,7 @@ from carp_common.objects import k8s
 from carp_common.status.severity import Severity
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.node_addresses import CALICO_REMEDY
-from carp_operator.cli.health.findings import Finding
+from carp_operator.cli.checks.results import CheckResult
 from carp_operator.cli.model.snapshot import GroupSnapshot
 from carp_operator.cli.text import listed
 from carp_protocol.settings.config import MacAddress, PeerMode
@@ -32,7 +32,7 @@ def check_nodes(
     nodes: Iterable[Node],
     groups: Sequence[GroupSnapshot],
     carp_nodes: Mapping[str, CarpNode] | None = None,
-) -> Iterator[Finding]:
+) -> Iterator[CheckResult]:
     """Report programs that have already mistaken a virtual IP for the address of their node."""
     virtual = {address for group in groups if group.members for address in group.addresses}
     for node in nodes:
@@ -40,10 +40,12 @@ def check_nodes(
         for detected in node.detected:
             if detected.address in virtual:
                 is_own = carp_node is not None and carp_node.has_own(detected.address)
-                yield Finding(Severity.ERROR, node.name, detected.warning(node.name, is_own=is_own))
+                yield CheckResult(
+                    Severity.ERROR, node.name, detected.warning(node.name, is_own=is_own)
+                )
 
 
-def check_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
+def check_kube_proxy(files: Mapping[str, str]) -> Iterator[CheckResult]:
     """Report IPVS mode without strictARP. ``files`` is the data of the ConfigMap kube-proxy."""
     # Without comments and quotes, the same patterns match both YAML and JSON.
     text = re.sub(r"#.*|[\"']", "", "\n".join(files.values()))
@@ -54,12 +56,12 @@ def check_kube_proxy(files: Mapping[str, str]) -> Iterator[Finding]:
             "IPVS without strictARP lets several nodes answer ARP for the address of a Service; "
             "set `strictARP: true` in the ConfigMap kube-proxy, and restart its pods"
         )
-        yield Finding(Severity.WARNING, "kube-proxy", message)
+        yield CheckResult(Severity.WARNING, "kube-proxy", message)
 
 
 def check_calico(
     daemon_set: Mapping[str, Any], groups: Sequence[GroupSnapshot]
-) -> Iterator[Finding]:
+) -> Iterator[CheckResult]:
     """Report a method of address autodetection with which Calico could pick a virtual IP.
 
     kubecarp keeps Calico's default method from doing that, but cannot protect every other method.
@@ -78,7 +80,7 @@ def check_calico(
         if detects and any(
             _misleads_calico(method, group, address) for group, address in addresses
         ):
-            yield Finding(
+            yield CheckResult(
                 Severity.WARNING,
                 "Calico",
                 f"with {method}, it can take a wrong address as that of a node; {CALICO_REMEDY}",
@@ -119,7 +121,7 @@ def _misleads_calico(method: str, group: GroupSnapshot, address: str) -> bool:
 
 def check_host_endpoints(
     endpoints: Iterable[Mapping[str, Any]], groups: Sequence[GroupSnapshot]
-) -> Iterator[Finding]:
+) -> Iterator[CheckResult]:
     """Report Calico HostEndpoints whose policies do not cover a virtual MAC.
 
     A HostEndpoint covers either one interface or all. Packets to a virtual MAC arrive on a device
@@ -136,7 +138,7 @@ def check_host_endpoints(
             f"a HostEndpoint of {listed(nodes)} covers a single interface, "
             "so its policies do not protect addresses with a virtual MAC"
         )
-        yield Finding(
+        yield CheckResult(
             Severity.WARNING,
             "Calico",
             f'{problem}; set `interfaceName: "*"` in it, or `macAddress: Interface` in the groups',
@@ -145,7 +147,7 @@ def check_host_endpoints(
 
 def check_cilium(
     settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSnapshot]
-) -> Iterator[Finding]:
+) -> Iterator[CheckResult]:
     """Report conflicts with Cilium. ``settings`` is the data of the ConfigMap cilium-config."""
     has_firewall = settings.get("enable-host-firewall") == "true"
     may_use_virtual_mac = any(group.mac_address is not MacAddress.INTERFACE for group in groups)
@@ -180,7 +182,7 @@ def replaces_kube_proxy(settings: Mapping[str, str]) -> bool:
 
 def _check_host_firewall(
     settings: Mapping[str, str], groups: Sequence[GroupSnapshot]
-) -> Iterator[Finding]:
+) -> Iterator[CheckResult]:
     """Report the packets of groups that Cilium's host firewall drops."""
     unicast = [group.name for group in groups if group.peer_mode is PeerMode.UNICAST]
     if unicast and settings.get("enable-extended-ip-protocols") != "true":
@@ -201,7 +203,7 @@ def _check_host_firewall(
 
 def _check_proxy_replacement(
     settings: Mapping[str, str], nodes: Iterable[Node], groups: Sequence[GroupSnapshot]
-) -> Iterator[Finding]:
+) -> Iterator[CheckResult]:
     """Report what stops working when Cilium replaces kube-proxy."""
     with_check = [group.name for group in groups if _KUBE_PROXY_PORT in group.checked_ports]
     # Cilium replaces kube-proxy's health server only if this setting gives it an address.
@@ -225,7 +227,7 @@ def _check_proxy_replacement(
 
 def _check_source_addresses(
     settings: Mapping[str, str], nodes: Iterable[Node], on_nic: Sequence[GroupSnapshot]
-) -> Iterator[Finding]:
+) -> Iterator[CheckResult]:
     """Report virtual IPs that Cilium could use as the source address of a node.
 
     Among the addresses of a NIC, Cilium prefers public ones, and then the lowest.
@@ -277,5 +279,5 @@ def _uses_interface_mac(group: GroupSnapshot) -> bool:
     )
 
 
-def _cilium_finding(message: str, severity: Severity = Severity.WARNING) -> Finding:
-    return Finding(severity, "Cilium", message)
+def _cilium_finding(message: str, severity: Severity = Severity.WARNING) -> CheckResult:
+    return CheckResult(severity, "Cilium", message)

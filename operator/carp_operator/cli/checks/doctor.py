@@ -5,9 +5,6 @@ and the CNI plugin are compatible with virtual IPs (see ``cni_checks.py``). It n
 platform needs (``platform_checks.py``), and connects to each Service (``client_checks.py``). With
 an address, it also runs ``carp-sidecar doctor`` on all nodes at the same time, which tests the
 network between them.
-
-Each result is a ``Finding``, but its ``word`` is a label instead of a reason code. It names the
-program or object concerned.
 """
 
 import contextlib
@@ -17,7 +14,6 @@ import math
 import subprocess
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 from ipaddress import AddressValueError, IPv4Address
 from typing import Any
 
@@ -36,8 +32,8 @@ from carp_operator.cli.access.static_pods import StaticPods
 from carp_operator.cli.checks import client_checks, cni_checks
 from carp_operator.cli.checks.platform_checks import check_platform
 from carp_operator.cli.checks.proxy_checks import check_service_proxy
+from carp_operator.cli.checks.results import CheckResult
 from carp_operator.cli.health.evaluation import evaluate, evaluate_pods
-from carp_operator.cli.health.findings import Finding, worst
 from carp_operator.cli.health.service_findings import egress_findings
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.show.protections import ingress_remedy
@@ -108,8 +104,8 @@ def command(
         services=tuple(cluster.services()),
     )
     of_status = _findings_of_status(session)
-    # The word of these findings is their subject, so this has the groups whose outage is printed.
-    explained = {finding.code for finding in of_status if finding.severity is Severity.ERROR}
+    # These are the groups whose outage is printed.
+    explained = {finding.subject for finding in of_status if finding.severity is Severity.ERROR}
     answered, unanswered = (0, []) if no_connect else _check_services(cluster, snapshot, explained)
     # The status and the checks can find the same fault, such as that of a Service's egress.
     findings = dict.fromkeys(
@@ -130,20 +126,24 @@ def command(
         addresses = count(answered, "address of a Service answers", "addresses of Services answer")
         Screen().say(f"{addresses} from this computer{_skipped(snapshot)}")
     result = _test_network(session, address, nodes) if address else DONE
-    return FAILED if worst(findings) > Severity.INFO else result
+    return FAILED if _needs_attention(findings) else result
 
 
 def _check_static_pods(session: Session) -> int:
     """Check a cluster without the chart. Raises OperatorError if it has no static pods either."""
     findings = _evaluate(session, session.cluster.snapshot())
-    note = Finding(
+    note = CheckResult(
         Severity.INFO, "chart", "it is not installed, so only the static pods were checked"
     )
     _show([*findings, note])
-    return FAILED if worst(findings) > Severity.INFO else DONE
+    return FAILED if _needs_attention(findings) else DONE
 
 
-def _show(findings: Iterable[Finding]) -> None:
+def _needs_attention(results: Iterable[CheckResult]) -> bool:
+    return any(result.severity > Severity.INFO for result in results)
+
+
+def _show(findings: Iterable[CheckResult]) -> None:
     Screen().show(message_table((_label(finding), finding.message, "") for finding in findings))
 
 
@@ -153,28 +153,34 @@ def _skipped(snapshot: Snapshot) -> str:
     return f"; not tried, for lack of a TCP port: {listed(untested)}" if untested else ""
 
 
-def _label(finding: Finding) -> str:
-    return f"{finding.code} (note):" if finding.severity is Severity.INFO else f"{finding.code}:"
+def _label(finding: CheckResult) -> str:
+    return (
+        f"{finding.subject} (note):" if finding.severity is Severity.INFO else f"{finding.subject}:"
+    )
 
 
-def _findings_of_status(session: Session) -> list[Finding]:
+def _findings_of_status(session: Session) -> list[CheckResult]:
     """Return what ``kubectl carp status`` finds, with the warnings of any age."""
     cluster = session.cluster
     try:
         snapshot = session.snapshot()
     except OperatorError as error:  # The other checks need fewer rights.
         by_workload = evaluate_pods(cluster.pod_problems())
-        of_pods = [replace(one, code=name) for name, found in by_workload.items() for one in found]
-        return [*of_pods, Finding(Severity.INFO, "status", f"not checked, because {error}")]
+        of_pods = [
+            CheckResult.from_finding(name, one)
+            for name, found in by_workload.items()
+            for one in found
+        ]
+        return [*of_pods, CheckResult(Severity.INFO, "status", f"not checked, because {error}")]
     return _evaluate(session, snapshot)
 
 
-def _evaluate(session: Session, snapshot: Snapshot) -> list[Finding]:
+def _evaluate(session: Session, snapshot: Snapshot) -> list[CheckResult]:
     now = session.cluster_time()
     snapshot = StaticPods(session).add_answers(snapshot)
     status = evaluate(snapshot, now, recent_s=math.inf).without_repeats()
     return [
-        replace(finding, code=subject)
+        CheckResult.from_finding(subject, finding)
         for subject, finding in status.by_urgency()
         if finding.code not in (Note.MAINTENANCE, Note.CORDONED, Note.DRAINING)
     ]
@@ -182,7 +188,7 @@ def _evaluate(session: Session, snapshot: Snapshot) -> list[Finding]:
 
 def _check_services(
     cluster: Cluster, snapshot: Snapshot, explained: set[str]
-) -> tuple[int, list[Finding]]:
+) -> tuple[int, list[CheckResult]]:
     @functools.cache
     def policies_of(namespace: str) -> list[dict[str, Any]]:
         with contextlib.suppress(OperatorError):  # A note must not change the exit code.
@@ -192,7 +198,9 @@ def _check_services(
     return client_checks.check_services(snapshot, policies_of, explained)
 
 
-def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -> Iterator[Finding]:
+def _check_settings(
+    cluster: Cluster, snapshot: Snapshot, address: str | None
+) -> Iterator[CheckResult]:
     """Check the settings of other programs against the groups.
 
     If no group has ``address``, it is checked as if it were a group with the default settings.
@@ -202,7 +210,7 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
     if address and not any(address in group.addresses for group in groups):
         groups.append(GroupSnapshot(name=address, addresses=(address,)))
     if nodes is None:
-        yield Finding(
+        yield CheckResult(
             Severity.INFO,
             "nodes",
             "their addresses were not checked, because you may not list nodes",
@@ -217,8 +225,10 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
     yield from _check_specs(cluster, snapshot)
     yield from _check_dead_pods(cluster)
     for service in cluster.services(any_type=True):
-        yield from (replace(finding, code=service.key) for finding in egress_findings(service))
-    checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[Finding]]]] = [
+        yield from (
+            CheckResult.from_finding(service.key, finding) for finding in egress_findings(service)
+        )
+    checks: list[tuple[str, str, str, Callable[[dict[str, Any]], Iterable[CheckResult]]]] = [
         (
             "kube-proxy",
             paths.config_maps(),
@@ -244,7 +254,7 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
         bodies = cluster.foreign_objects(path, name)
         if bodies is None:
             # Without a note, the user would take a forbidden check for one that has passed.
-            yield Finding(
+            yield CheckResult(
                 Severity.INFO,
                 program,
                 f"not checked, because you may not list {path.rpartition('/')[2]} in all "
@@ -254,7 +264,7 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
             yield from check(body)
     endpoints = cluster.foreign_objects(paths.host_endpoints())
     if endpoints is None:
-        yield Finding(
+        yield CheckResult(
             Severity.INFO,
             "Calico",
             "its host policies were not checked, because you may not list hostendpoints",
@@ -262,7 +272,7 @@ def _check_settings(cluster: Cluster, snapshot: Snapshot, address: str | None) -
     yield from cni_checks.check_host_endpoints(endpoints or (), groups)
 
 
-def _check_specs(cluster: Cluster, snapshot: Snapshot) -> Iterator[Finding]:
+def _check_specs(cluster: Cluster, snapshot: Snapshot) -> Iterator[CheckResult]:
     """Note probable mistakes in the groups, and settings that do not suit the Service proxy."""
     groups: list[CarpGroup] = []
     for body in cluster.foreign_objects(paths.carp_groups()) or ():
@@ -270,12 +280,12 @@ def _check_specs(cluster: Cluster, snapshot: Snapshot) -> Iterator[Finding]:
             groups.append(read_group(body))
     for group in groups:
         for warning in spec_warnings(group, snapshot.nodes):
-            yield Finding(Severity.INFO, group.name, warning)
+            yield CheckResult(Severity.INFO, group.name, warning)
     config_maps = cluster.foreign_objects(paths.config_maps(), "cilium-config") or [{}]
     yield from check_service_proxy(snapshot, groups, salvage(k8s.DataObject, config_maps[0]).data)
 
 
-def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iterator[Finding]:
+def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iterator[CheckResult]:
     """Warn if a static pod lets clients bypass source ranges. It cannot know the Services."""
     static = [group.addresses[0] for group in groups if group.is_static and group.addresses]
     for service in cluster.services() if static else ():
@@ -285,10 +295,10 @@ def _check_node_ports(cluster: Cluster, groups: Iterable[GroupSnapshot]) -> Iter
                 "a static pod, also outside its loadBalancerSourceRanges; see "
                 "docs/how-to/firewalls.md#close-the-nodeports"
             )
-            yield Finding(Severity.INFO, service.key, message)
+            yield CheckResult(Severity.INFO, service.key, message)
 
 
-def _check_dead_pods(cluster: Cluster) -> Iterator[Finding]:
+def _check_dead_pods(cluster: Cluster) -> Iterator[CheckResult]:
     """Point to the guide if requests would keep going to the pods of a dead node.
 
     These are only notes, because Kubernetes behaves like that without kubecarp too.
@@ -319,7 +329,7 @@ def _check_dead_pods(cluster: Cluster) -> Iterator[Finding]:
         yield from _check_ingress(cluster, has_detour=has_detour, is_known=is_known)
 
 
-def _check_ingress(cluster: Cluster, *, has_detour: bool, is_known: bool) -> Iterator[Finding]:
+def _check_ingress(cluster: Cluster, *, has_detour: bool, is_known: bool) -> Iterator[CheckResult]:
     """Look for an ingress controller or a Gateway. With ``is_known``, both remedies are off."""
     kinds = {"ingressclasses": paths.ingress_classes(), "gatewayclasses": paths.gateway_classes()}
     classes = {}
@@ -340,7 +350,7 @@ def _check_ingress(cluster: Cluster, *, has_detour: bool, is_known: bool) -> Ite
     elif forbidden := [kind for kind, bodies in classes.items() if bodies is None]:
         reason = f"you may not list {listed(forbidden)}"
     if reason:
-        yield Finding(
+        yield CheckResult(
             Severity.INFO,
             "ingress",
             f"not checked, because {reason}; "
@@ -348,10 +358,10 @@ def _check_ingress(cluster: Cluster, *, has_detour: bool, is_known: bool) -> Ite
         )
 
 
-def _dead_pods_note(word: str, sender: str, remedy: str) -> Finding:
-    return Finding(
+def _dead_pods_note(subject: str, sender: str, remedy: str) -> CheckResult:
+    return CheckResult(
         Severity.INFO,
-        word,
+        subject,
         f"after a node has died, its pods get requests from {sender} for about a minute; "
         f"{remedy} in kubecarp's chart, as {_INGRESS_GUIDE} describes",
     )

@@ -8,13 +8,13 @@ from collections.abc import Iterator, Sequence
 
 from carp_common.objects import k8s
 from carp_common.status.severity import Severity
-from carp_operator.cli.health.findings import Finding
+from carp_operator.cli.checks.results import CheckResult
 from carp_operator.cli.text import listed
 
 _GUIDE = "docs/how-to/distributions.md"
 
 
-def check_platform(nodes: Sequence[k8s.Node], *, has_pools: bool) -> Iterator[Finding]:
+def check_platform(nodes: Sequence[k8s.Node], *, has_pools: bool) -> Iterator[CheckResult]:
     """Yield a note for each setting."""
     if any(node.status.node_info.os_image.startswith("Talos") for node in nodes):
         yield _note(
@@ -69,5 +69,5 @@ def _enables_service_lb(node: k8s.Node) -> bool:
     return bool(re.search(r'"--enable-servicelb(=true)?"(?!,\s*"false")', arguments))
 
 
-def _note(platform: str, message: str) -> Finding:
-    return Finding(Severity.INFO, platform, message)
+def _note(platform: str, message: str) -> CheckResult:
+    return CheckResult(Severity.INFO, platform, message)

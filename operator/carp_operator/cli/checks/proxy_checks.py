@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from carp_common.status.severity import Severity
 from carp_operator.api.group import CarpGroup
 from carp_operator.cli.checks.cni_checks import replaces_kube_proxy
-from carp_operator.cli.health.findings import Finding
+from carp_operator.cli.checks.results import CheckResult
 from carp_operator.cli.model.service_proxy import (
     ServiceProxy,
     find_proxy,
@@ -29,7 +29,7 @@ _DEFAULT_NODE_PORTS = range(30000, 32768)
 
 def check_service_proxy(
     snapshot: Snapshot, groups: Iterable[CarpGroup], cilium: Mapping[str, str]
-) -> Iterator[Finding]:
+) -> Iterator[CheckResult]:
     """Yield a note for each missing feature. ``cilium`` is the data of cilium-config."""
     detours = [node.detour for node in snapshot.carp_nodes.values()]
     is_cilium = replaces_kube_proxy(cilium) or find_proxy(detours) is ServiceProxy.CILIUM
@@ -43,16 +43,16 @@ def check_service_proxy(
         yield from _check_ports(snapshot, _node_ports(cilium))
 
 
-def _check_policies(snapshot: Snapshot) -> Iterator[Finding]:
+def _check_policies(snapshot: Snapshot) -> Iterator[CheckResult]:
     if names := without_policy_local(served_services(snapshot)):
         message = (
             f"new connections to {listed(names)} can reach the pods of a dead node; "
             "for a fast failover, set `externalTrafficPolicy: Local`"
         )
-        yield Finding(Severity.INFO, "Services", message)
+        yield CheckResult(Severity.INFO, "Services", message)
 
 
-def _check_interruptions(snapshot: Snapshot, groups: Iterable[CarpGroup]) -> Iterator[Finding]:
+def _check_interruptions(snapshot: Snapshot, groups: Iterable[CarpGroup]) -> Iterator[CheckResult]:
     """Report what clients notice of a failover or a pause if the proxy bypasses netfilter."""
     with_services = {group.name for group in snapshot.groups if snapshot.services_of(group)}
     if with_services:
@@ -75,7 +75,7 @@ def _waits(group: CarpGroup) -> bool:
     return config.detection is Detection.DEAD_TIME and config.advertisement_interval_s >= 1
 
 
-def _check_ports(snapshot: Snapshot, node_ports: range) -> Iterator[Finding]:
+def _check_ports(snapshot: Snapshot, node_ports: range) -> Iterator[CheckResult]:
     """Report the ports of Services that Cilium may reserve for NodePorts.
 
     It does so at one address of each device, and a virtual MAC has a device of its own.
@@ -105,5 +105,5 @@ def _node_ports(cilium: Mapping[str, str]) -> range:
     return range(int(limits[1]), int(limits[2]) + 1) if limits else _DEFAULT_NODE_PORTS
 
 
-def _cilium_note(message: str) -> Finding:
-    return Finding(Severity.INFO, "Cilium", message)
+def _cilium_note(message: str) -> CheckResult:
+    return CheckResult(Severity.INFO, "Cilium", message)
