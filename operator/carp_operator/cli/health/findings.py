@@ -1,7 +1,7 @@
 """Defines the ``Finding``, which describes one problem of the cluster.
 
-Code decides from the severity, the reason code, the cause and the objects of a finding. Its message is
-only printed, so rewording a message never changes what the plugin concludes.
+Code decides from the severity, the reason code, the cause and the objects of a finding. Its message
+is only printed, so rewording a message never changes what the plugin concludes.
 """
 
 from collections.abc import Hashable, Iterable
@@ -10,6 +10,9 @@ from enum import StrEnum
 from typing import NamedTuple, Self
 
 from carp_common.status.severity import Severity
+
+_RELAYED = "Relayed"
+_REPEAT = "Repeat"
 
 
 class Cause(NamedTuple):
@@ -59,23 +62,37 @@ class Finding:
 
     It is None if the finding repeats nothing. ``mark_repeats`` sets it.
     """
-    cause: Cause = field(default=Cause(""), compare=False)
-    """By default, two findings have the same cause if their whole messages are equal."""
+    facts: tuple[Hashable, ...] = field(default=(), compare=False)
+    """The values that distinguish this fault from others with the same code.
+
+    List all that the message shows, except the subject. Only one message of a cause is printed.
+    """
+    cause_code: str = field(default="", compare=False)
+    """The kind of the fault, if ``code`` names only its effect."""
     objects: tuple[ObjectRef, ...] = field(default=(), compare=False)
     """The objects that the finding concerns besides its subject."""
     remedy: str = field(default="", compare=False)
     """What to do, if the message does not say so. It is printed after the message."""
 
-    def __post_init__(self) -> None:
-        if not self.cause.code and not self.cause.facts:
-            object.__setattr__(self, "cause", Cause("", (self.message,)))
+    @classmethod
+    def relayed(cls, severity: Severity, code: str, message: str, remedy: str = "") -> Self:
+        """Return a finding with the message of another program, such as that of a condition.
+
+        The facts behind that message are not stored, so the message as a whole stands for them.
+        """
+        return cls(severity, code, message, facts=(message,), cause_code=_RELAYED, remedy=remedy)
+
+    @property
+    def cause(self) -> Cause:
+        """The fault behind the finding."""
+        return Cause(self.cause_code or self.code, self.facts)
 
     def shortened(self) -> Self:
         """Return the finding as it is printed: its ``brief``, or else its message and remedy."""
         if not self.brief:
             message = f"{self.message}; {self.remedy}" if self.remedy else self.message
             return replace(self, message=message, remedy="")
-        return replace(self, message=self.brief, cause=Cause("", (self.brief,)))
+        return replace(self, message=self.brief, facts=(self.brief,), cause_code=_REPEAT)
 
     def names_of(self, *kinds: str) -> list[str]:
         """Return the names of the ``objects`` that have one of these kinds."""

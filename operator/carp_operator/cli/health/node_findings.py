@@ -12,7 +12,7 @@ from carp_common.status.severity import Severity
 from carp_operator.api.group import parse_time
 from carp_operator.api.node import CarpNode, Node
 from carp_operator.api.reasons import Note
-from carp_operator.cli.health.findings import Cause, Finding, Kind, ObjectRef
+from carp_operator.cli.health.findings import Finding, Kind, ObjectRef
 from carp_operator.cli.model import draining
 from carp_operator.cli.model.node_pods import NodePod
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
@@ -59,7 +59,7 @@ def evaluate_nodes(
             *_out_of_service_findings(node),
         ]
         if name in live and (message := draining.describe("it", carp_node)):
-            findings[name].append(Finding(Severity.INFO, Note.DRAINING, message))
+            findings[name].append(Finding.relayed(Severity.INFO, Note.DRAINING, message))
         # On a dead node, or after an uninstallation, the agent is not the cause.
         if name in live and not snapshot.uninstalled:
             findings[name] += _silent_agent_findings(doubts, pod, len(snapshot.carp_nodes))
@@ -121,17 +121,17 @@ def _report_findings(
             yield Finding(Severity.INFO, Note.UPDATING, message)
         elif Doubt.SIDECAR_NOT_RUNNING in doubts:
             message = f"the sidecar does not run{remedy}"
-            cause = Cause(Note.SIDECAR_NOT_RUNNING)
-            yield Finding(Severity.WARNING, Note.SIDECAR_NOT_RUNNING, message, cause=cause)
+            yield Finding(Severity.WARNING, Note.SIDECAR_NOT_RUNNING, message)
         if Doubt.OUTDATED_VIEW in doubts:
             yield Finding(
                 Severity.WARNING,
                 Note.OUTDATED_VIEW,
                 f"its view of the Services is old, because {carp_node.status.outdated_view}",
+                facts=(carp_node.status.outdated_view,),
             )
         for problem in carp_node.status.problems:
             if _concerns(problem, groups):
-                yield Finding(Severity.WARNING, Note.PROBLEM, problem)
+                yield Finding.relayed(Severity.WARNING, Note.PROBLEM, problem)
     elif carp_node is not None and carp_node.spec_groups:
         # A node may lack our pod on purpose, so this is a fault only if groups should run there.
         yield Finding(
@@ -139,7 +139,7 @@ def _report_findings(
             Note.NOT_REPORTING,
             f"no agent has reported, but {count(len(carp_node.spec_groups), 'group')} "
             f"should run{remedy}",
-            cause=Cause(Note.NOT_REPORTING, (len(carp_node.spec_groups),)),
+            facts=(len(carp_node.spec_groups),),
         )
 
 
@@ -186,8 +186,7 @@ def _silent_agent_findings(
             remedy += ". If the API server has just returned, the agent may be waiting for its turn"
     else:
         return []
-    cause = Cause(Note.NOT_REPORTING, (doubt,))
-    return [Finding(Severity.WARNING, Note.NOT_REPORTING, f"{fault}; {remedy}", cause=cause)]
+    return [Finding(Severity.WARNING, Note.NOT_REPORTING, f"{fault}; {remedy}", facts=(doubt,))]
 
 
 def _avoided_host_findings(
@@ -203,6 +202,7 @@ def _avoided_host_findings(
         is_returning = answers_again and name not in silent
         if is_returning and not has_rules:
             continue  # The host is back, and the detour has no rules that would still avoid it.
+        is_dead = silent.get(name) == "Dead"
         message = f"it stopped answering {first} {age(since, now)} ago"
         if is_returning:
             message = (
@@ -211,17 +211,23 @@ def _avoided_host_findings(
             )
         elif has_rules:
             message += ", so new connections avoid its pods"
-            if silent.get(name) == "Dead":
+            if is_dead:
                 message += _describe_resets(snapshot)
         if not is_returning:
             message += "; check the host and its network"
+        facts = () if is_returning else (first, age(since, now), has_rules, has_rules and is_dead)
         # A host that is back needs no attention, because its pods get connections within a minute.
         yield (
             name,
-            Finding(Severity.INFO if is_returning else Severity.WARNING, Note.AVOIDED, message),
+            Finding(
+                Severity.INFO if is_returning else Severity.WARNING,
+                Note.AVOIDED,
+                message,
+                facts=facts,
+            ),
         )
         if name in silent and (mark := snapshot.mark_of(name, since)):
-            yield name, Finding(Severity.INFO, mark.reason, mark.note)
+            yield name, Finding.relayed(Severity.INFO, mark.reason, mark.note)
 
 
 def _is_ready_after_votes(snapshot: Snapshot, node: Node) -> bool:
@@ -293,7 +299,15 @@ def warning_findings(
                     f"{age(logged.time, now)} ago, its {logged.program} logged{about}: "
                     f"{logged.message}"
                 )
-                yield name, Finding(Severity.INFO, Note.LOGGED, message)
+                yield (
+                    name,
+                    Finding(
+                        Severity.INFO,
+                        Note.LOGGED,
+                        message,
+                        facts=(age(logged.time, now), logged.program, logged.group, logged.message),
+                    ),
+                )
 
 
 def _warning_finding(
@@ -305,8 +319,9 @@ def _warning_finding(
         warning.code,
         warning.message + suffix,
         warning.is_risk,
-        cause=Cause(code, (warning.message, *addresses)),
         objects=tuple(ObjectRef(Kind.GROUP, group) for group in groups if group),
+        facts=(warning.message, *addresses),
+        cause_code=code,
     )
 
 
@@ -330,4 +345,4 @@ def _detour_off_findings(snapshot: Snapshot) -> Iterable[tuple[str, Finding]]:
     # One reason usually applies to all nodes, so it is reported only for the first node.
     for reason, (name, *others) in nodes_by_off_reason.items():
         message = f"{reason} (also on {listed(others)})" if others else reason
-        yield name, Finding(Severity.INFO, Note.DETOUR_OFF, message)
+        yield name, Finding(Severity.INFO, Note.DETOUR_OFF, message, facts=(reason,))

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 from carp_common.status.severity import Severity
 from carp_operator.api.reasons import Note
 from carp_operator.api.refused_writes import WriteTarget, Written, one_line, refusal_message
-from carp_operator.cli.health.findings import Cause, Finding, ObjectRef
+from carp_operator.cli.health.findings import Finding, ObjectRef
 from carp_operator.cli.model.snapshot import Snapshot
 from carp_operator.cli.text import age
 
@@ -27,14 +27,19 @@ def refusal_findings(
                 else Severity.WARNING,  # No user waits for it.
                 Note.WRITE_REFUSED,
                 refusal_message(target, error),
-                cause=Cause(Note.WRITE_REFUSED, (target.kind, _without_name(error, target))),
                 objects=(ObjectRef(*target),),
+                facts=(target.kind, _without_name(error, target)),
             )
     if names is None:
         for logged in snapshot.logged_refusals:
             # This is only a note, because it may be over, and the silent pod has its own finding.
             message = f"a write of the {logged.target} failed {age(logged.time, now)} ago"
-            yield Finding(Severity.INFO, Note.WRITE_REFUSED, f"{message}: {one_line(logged.error)}")
+            yield Finding(
+                Severity.INFO,
+                Note.WRITE_REFUSED,
+                f"{message}: {one_line(logged.error)}",
+                facts=(logged,),
+            )
 
 
 def _without_name(error: str, target: WriteTarget) -> str:

@@ -50,7 +50,10 @@ def findings_by_service(
     for fault, (key, *others) in services_by_fault.items():
         also = f" (also {listed(others)})" if others else ""
         finding = Finding(
-            Severity.INFO, Note.NOT_SPREAD, f"one node serves it alone: {fault}{also}"
+            Severity.INFO,
+            Note.NOT_SPREAD,
+            f"one node serves it alone: {fault}{also}",
+            facts=(fault,),
         )
         findings[key] = (*findings.get(key, ()), finding)
     return findings
@@ -83,7 +86,7 @@ def _service_findings(service: Service) -> Iterable[Finding]:
     condition = service.condition
     is_assigned = condition.reason in ("", ServiceReason.ASSIGNED)
     if not is_assigned and condition.message:
-        yield Finding(Severity.WARNING, condition.reason, condition.message)
+        yield Finding.relayed(Severity.WARNING, condition.reason, condition.message)
     if service.addresses:
         yield from egress_findings(service)
 
@@ -96,7 +99,7 @@ def egress_findings(service: Service) -> Iterable[Finding]:
         severity = Severity.INFO if reason == EgressReason.NO_PODS else Severity.WARNING
         waits_for_address = reason == EgressReason.PENDING and not service.addresses
         cause = service.condition if waits_for_address else condition
-        yield Finding(severity, reason, f"egress: {cause.message}")
+        yield Finding(severity, reason, f"egress: {cause.message}", facts=(cause.message,))
 
 
 def findings_of_pool(pool: CarpPool) -> Iterable[Finding]:
@@ -108,10 +111,11 @@ def findings_of_pool(pool: CarpPool) -> Iterable[Finding]:
             Note.NOT_SEEN,
             "the operator has not looked at it yet; "
             "does it run, and with loadBalancer.enabled=true?",
+            facts=(Kind.POOL,),
         )
     for condition in conditions:
         if condition.type == ConditionType.READY and condition.reason != PoolReason.SERVING:
             severity = (
                 Severity.INFO if condition.reason in _HARMLESS_POOL_REASONS else Severity.WARNING
             )
-            yield Finding(severity, condition.reason, condition.message)
+            yield Finding.relayed(severity, condition.reason, condition.message)

@@ -49,10 +49,15 @@ def _find_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Findi
     for error, nodes in unseen.items():
         what = "its health checks" if reports.entries else "the master and the faults"
         message = f"not seen on {listed(nodes)}: {what}, because `kubectl exec` failed: {error}"
-        yield Finding(Severity.INFO, Note.NOT_ASKED, message)
+        yield Finding(
+            Severity.INFO, Note.NOT_ASKED, message, facts=(error, bool(reports.entries), *nodes)
+        )
     for node, error in reports.config_errors.items():
         yield Finding(
-            Severity.WARNING, Note.PROBLEM, f"{node} runs an older configuration: {error}"
+            Severity.WARNING,
+            Note.PROBLEM,
+            f"{node} runs an older configuration: {error}",
+            facts=(node, error),
         )
     yield from _missing_pods(reports)
 
@@ -65,12 +70,14 @@ def _master_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Fin
             f"{listed(sorted(masters))} are masters at the same time; give all nodes the same key "
             "and configuration, with unicast a full list of peers, and allow IP protocol 112"
         )
-        yield Finding(Severity.ERROR, Note.SPLIT_BRAIN, message)
+        yield Finding(Severity.ERROR, Note.SPLIT_BRAIN, message, facts=(frozenset(masters),))
     if not group.master:
         yield Finding(Severity.ERROR, Reason.NO_MASTER, "no member has the addresses")
     elif master and master.fitness.is_unable:
         message = f"the master cannot serve: {master.fitness.describe(master.node)}"
-        yield Finding(Severity.ERROR, Reason.HEALTH_CHECK_FAILED, message)
+        yield Finding(
+            Severity.ERROR, Reason.HEALTH_CHECK_FAILED, message, facts=(master.node, master.fitness)
+        )
 
 
 def _setting_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Finding]:
@@ -81,7 +88,9 @@ def _setting_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Fi
                 f"{node} has VHID {own.vhid} with {listed(own.addresses)}, unlike the master; "
                 "give all nodes the same configuration"
             )
-            yield Finding(Severity.WARNING, Note.PROBLEM, message)
+            yield Finding(
+                Severity.WARNING, Note.PROBLEM, message, facts=(node, own.vhid, own.addresses)
+            )
 
 
 def _host_faults(reports: StaticReports) -> Iterator[Finding]:
@@ -110,7 +119,7 @@ def _host_faults(reports: StaticReports) -> Iterator[Finding]:
         # The remedy for an unlisted member needs its address.
         is_verbatim = note.summary == notes.UNLISTED
         message = note.message if is_verbatim else _with_node_names(note.message, reports)
-        yield Finding(severity, code, f"on {listed(nodes)}: {message}")
+        yield Finding(severity, code, f"on {listed(nodes)}: {message}", facts=(note, *nodes))
 
 
 def _with_node_names(message: str, reports: StaticReports) -> str:
@@ -125,7 +134,12 @@ def _member_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Fin
         is_out_of_service = not member.priority or (node is not None and node.cordoned)
         if not member.ready and not is_out_of_service:
             message = f"{member.node} cannot take over: {member.message}"
-            yield Finding(Severity.WARNING, Reason.MEMBER_NOT_READY, message)
+            yield Finding(
+                Severity.WARNING,
+                Reason.MEMBER_NOT_READY,
+                message,
+                facts=(member.node, member.message),
+            )
     if not _may_have_backup(group, reports):
         # A control plane of one node has no failover by design.
         is_single = group.member_count == 1 and len(_control_plane_nodes(reports)) <= 1
@@ -158,4 +172,4 @@ def _missing_pods(reports: StaticReports) -> Iterator[Finding]:
     missing = [name for name in _control_plane_nodes(reports) if name not in pods]
     if missing:
         message = f"no static pod runs on {listed(missing)}; `kubectl carp static-pod` writes it"
-        yield Finding(Severity.INFO, Note.NO_STATIC_POD, message)
+        yield Finding(Severity.INFO, Note.NO_STATIC_POD, message, facts=tuple(missing))

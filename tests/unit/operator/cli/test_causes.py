@@ -10,6 +10,7 @@ import pytest
 from rich.console import Console
 
 from carp_operator.api.names import REFUSED_WRITES_ANNOTATION
+from carp_operator.api.reasons import Note
 from carp_operator.api.refused_writes import WriteTarget, Written
 from carp_operator.cli.access.cluster import Cluster
 from carp_operator.cli.checks import client_checks
@@ -88,6 +89,18 @@ def test_a_fault_gives_the_released_result_whatever_its_messages_say(fault):
         for field in ("group_findings", "node_findings", "service_findings", "pool_findings")
     }
     assert conclusions(snapshot, mark_repeats(replace(status, **own))) == expected
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_findings_with_the_same_cause_hide_no_message_of_each_other(fault):
+    """The exceptions name their own pod or object, and one of them serves as an example."""
+    examples = {Note.SIDECAR_NOT_RUNNING, Note.NOT_REPORTING, Note.WRITE_REFUSED, Note.SPLIT_BRAIN}
+    messages = {}
+    for _, finding in evaluated(cluster_with(fault))[1].by_urgency():
+        assert finding.code
+        assert finding.cause.code
+        if finding.code not in examples:
+            assert messages.setdefault(finding.cause, finding.message) == finding.message
 
 
 @pytest.mark.parametrize(
