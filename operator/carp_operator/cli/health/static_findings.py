@@ -20,11 +20,11 @@ from carp_operator.cli.model.static_groups import (
 )
 from carp_operator.cli.text import listed
 
-_CODES: dict[str, str] = {
-    notes.CHECK_FAILS: Reason.HEALTH_CHECK_FAILED,
-    notes.ANOTHER_KEY: Reason.AUTHENTICATION_FAILED,
-    notes.ADDRESS_CONFLICT: Reason.ADDRESS_TAKEN,
-    notes.IN_USE: Reason.ADDRESS_TAKEN,
+_CODES: dict[notes.NoteCode, str] = {
+    notes.NoteCode.CHECK_FAILS: Reason.HEALTH_CHECK_FAILED,
+    notes.NoteCode.ANOTHER_KEY: Reason.AUTHENTICATION_FAILED,
+    notes.NoteCode.ADDRESS_CONFLICT: Reason.ADDRESS_TAKEN,
+    notes.NoteCode.ADDRESS_IN_USE: Reason.ADDRESS_TAKEN,
 }
 
 
@@ -108,23 +108,15 @@ def _host_faults(reports: StaticReports) -> Iterator[Finding]:
         if len(reports.masters) > 1:  # That has a finding of its own, which explains these two.
             own["masters_seen"] = 1
             own["other_owner"] = None
-        found = notes.notes_of(own)
+        found = notes.notes_of(own, name_host=reports.name_of)
         for note in found:
             # Beside a fault, the warnings mostly describe its effects, such as a demotion.
             if note.severity is found[0].severity and note.severity is not Severity.INFO:
                 reporters.setdefault(note, []).append(node)
     for note, nodes in reporters.items():
         severity = Severity.WARNING if note.severity is Severity.ERROR else Severity.INFO
-        code = _CODES.get(note.summary, Note.WARNING)
-        # The remedy for an unlisted member needs its address.
-        is_verbatim = note.summary == notes.UNLISTED
-        message = note.message if is_verbatim else _with_node_names(note.message, reports)
-        yield Finding(severity, code, f"on {listed(nodes)}: {message}", facts=(note, *nodes))
-
-
-def _with_node_names(message: str, reports: StaticReports) -> str:
-    """Format a sidecar's message for the user, with the name of each node for its IP address."""
-    return " ".join(map(reports.name_of, message.split(" ")))
+        code = _CODES.get(note.code, Note.WARNING)
+        yield Finding(severity, code, f"on {listed(nodes)}: {note.message}", facts=(note, *nodes))
 
 
 def _member_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Finding]:
