@@ -49,6 +49,11 @@ class GroupHistory:
     After a restart of the operator, no existing warning counts as new. So a warning that appeared
     while no operator ran gets no Event.
     """
+    spec_warnings: tuple[str, ...] | None = None
+    """The warnings about the spec at the last plan, so that only new warnings get an Event.
+
+    After a restart of the operator, all count as new if the spec has changed, and otherwise none.
+    """
     handover_errors: Mapping[str, str] | None = None
     """Why each node refused the handover, or None before the first plan.
 

@@ -5,7 +5,7 @@ the same object again and creates no duplicate.
 """
 
 import hashlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass
 
 from carp_common.objects import k8s
@@ -112,15 +112,13 @@ def warning_events(
     ]
 
 
-def spec_events(group: CarpGroup, now: GroupStatus, warnings: Iterable[str]) -> list[Event]:
-    """Return an Event for each of the ``warnings`` that the new status, ``now``, adds."""
-    before = group.status.condition(ConditionType.ACCEPTED)
-    after = now.condition(ConditionType.ACCEPTED)
+def spec_events(group: CarpGroup, before: Container[str], now: Iterable[str]) -> list[Event]:
+    """Return an Event for each warning about the spec that is in ``now`` but not in ``before``."""
     when = str(group.generation)
     return [
         _event(group, EventReason.SPEC_WARNING, "Accept", note, when=when, warning=True)
-        for note in warnings
-        if note in after.message and note not in before.message
+        for note in now
+        if note not in before
     ]
 
 

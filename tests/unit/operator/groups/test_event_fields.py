@@ -76,7 +76,7 @@ def test_only_a_new_warning_gets_an_event():
     assert warning_events(group(), old, old | {("HealthCheckFailed", "b", "db"): "new"}, "noon") == [
         event("HealthCheckFailed", "Watch", "new", "noon", node="b", warning=True)
     ]
-    assert spec_events(group(), status(message="earlier; new"), ["earlier", "new", "not shown"]) == [
+    assert spec_events(group(), ["earlier"], ["earlier", "new"]) == [
         event("SpecWarning", "Accept", "new", "3", warning=True)
     ]
     assert handover_events(group(), {"a": "old"}, {"a": "old", "b": "new"}) == [
