@@ -65,9 +65,9 @@ class _Leader:
         self._api = api
         self._metrics = metrics
         self._term: Term | None = None
-        self._readiness_error = ""
+        self._term_error = ""
         self._has_been_ready = False
-        self._leads_since = 0.0
+        self._leads_since: float | None = None
 
     def liveness_error(self) -> str:
         """Return why the process should be restarted, or an empty string for ``/healthz``."""
@@ -84,10 +84,11 @@ class _Leader:
         """Return why no replica acts on changes, or an empty string for ``/readyz``."""
         if self.world() is not None:
             return ""
-        error = self._readiness_error or (self.lease.problem if self.lease else "")
-        # A failed probe is a warning Event, and a change of the leader is no fault.
-        if error == _NOT_READ and self._has_been_ready:
-            return error if time.monotonic() > self._leads_since + _FIRST_READ_S else ""
+        if self._leads_since is not None and not self._term_error:
+            # A failed probe is a warning Event, and a change of the leader is no fault.
+            is_new = time.monotonic() <= self._leads_since + _FIRST_READ_S
+            return "" if self._has_been_ready and is_new else _NOT_READ
+        error = self._term_error or (self.lease.problem if self.lease else "")
         self._has_been_ready |= not error
         return error
 
@@ -98,7 +99,6 @@ class _Leader:
     async def _work(self) -> None:
         backoff = Backoff(*_RETRY_S)
         self._leads_since = time.monotonic()
-        self._readiness_error = _NOT_READ
         try:
             # In a thread, so that the event loop renews the Lease and answers probes meanwhile.
             await asyncio.to_thread(import_module, LEADER_MODULE)
@@ -109,7 +109,8 @@ class _Leader:
                     backoff.reset()
                 await asyncio.sleep(retry_after_s + backoff.next_s())
         finally:
-            self._readiness_error = ""
+            self._leads_since = None
+            self._term_error = ""
 
     async def _run_term(self) -> float:
         """Run one term. Return the pause that an overloaded API server has asked for, or 0."""
@@ -121,10 +122,10 @@ class _Leader:
         try:
             await term.work()
         except (ApiError, WatchError) as error:
-            is_same_outage = not term.is_synced and str(error) == self._readiness_error
+            is_same_outage = not term.is_synced and str(error) == self._term_error
             if not is_same_outage:
                 _log.warning("changes wait until the operator can watch the cluster: %s", error)
-            self._readiness_error = str(error)
+            self._term_error = str(error)
             if isinstance(error, ApiError):
                 return error.retry_after_s
         finally:

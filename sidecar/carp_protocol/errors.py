@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+DUPLICATE = "duplicate"
+"""The detail of a packet that has arrived twice, which is no fault."""
 _GROUP_PREFIX = "group["
 
 
@@ -13,7 +15,7 @@ class BadPacket(CarpError):
     """A received packet is invalid or not meant for this group.
 
     ``reason`` is a code from a fixed set, such as ``bad-digest``, and becomes a metric label.
-    ``detail`` is free text for the debug log.
+    ``detail`` is free text for the debug log, or ``DUPLICATE``.
     """
 
     def __init__(self, reason: str, detail: str = "") -> None:
@@ -29,6 +31,11 @@ class Problem:
     place: str
     message: str
 
+    @property
+    def group(self) -> str | None:
+        """The group in the place, or None if the problem concerns the whole configuration."""
+        return group_in_place(self.place)
+
     def __str__(self) -> str:
         return f"{self.place}: {self.message}" if self.place else self.message
 
@@ -38,14 +45,14 @@ def group_place(name_or_index: object) -> str:
     return f"{_GROUP_PREFIX}{name_or_index}]"
 
 
-def group_of_problem(problem: str) -> str | None:
-    """Return the group in the place of a formatted ``Problem``, or None if it has none.
+def group_in_place(place: str) -> str | None:
+    """Return the group with which a place begins, or None if it has none.
 
-    Statuses carry problems as ``place: message``, so other releases rely on the form of the place.
+    A CarpNode stores each problem as ``place: message``, so other releases rely on this form.
     """
-    if not problem.startswith(_GROUP_PREFIX):
+    if not place.startswith(_GROUP_PREFIX):
         return None
-    return problem.removeprefix(_GROUP_PREFIX).partition("]")[0]
+    return place.removeprefix(_GROUP_PREFIX).partition("]")[0]
 
 
 class ConfigError(CarpError):

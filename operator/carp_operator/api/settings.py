@@ -7,6 +7,7 @@ guarantees that the operator accepts exactly what the nodes accept.
 from collections.abc import Mapping
 from typing import Any
 
+from carp_protocol.errors import Problem
 from carp_protocol.settings.config import GroupConfig
 from carp_protocol.settings.document import Fields, Problems
 from carp_protocol.settings.kinds import Choice, Kind, ListOf, Scope, Table
@@ -48,7 +49,10 @@ def read_config(name: str, spec: Mapping[str, Any]) -> tuple[GroupConfig, tuple[
 
     problems = Problems()
     config = read_group(Fields(document, "group", problems), lambda _path: b"")
-    return config, tuple(str(problem).removeprefix("group.") for problem in problems.found)
+    return config, tuple(
+        str(Problem(problem.place.removeprefix("group."), problem.message))
+        for problem in problems.found
+    )
 
 
 def _to_file_format(value: Any, kind: Kind, path: str) -> Any:

@@ -18,7 +18,7 @@ from typing import Any, NoReturn
 
 from carp_common.runtime.logs import log_event
 from carp_common.runtime.output import printable
-from carp_protocol.errors import CarpError, ConfigError
+from carp_protocol.errors import CarpError, ConfigError, Problem
 from carp_protocol.settings.config import SidecarConfig
 from carp_sidecar.console.control import ControlSocketError
 from carp_sidecar.daemon.config_file import load, load_from_agent
@@ -64,7 +64,7 @@ def run(
     lets the agent's health checks run programs.
     """
     try:
-        problems: list[str] = []
+        problems: list[Problem] = []
         if agent_group is None:
             config = load(path)
         else:
@@ -87,7 +87,7 @@ def run(
             _log,
             logging.WARNING,
             f"the sidecar cannot use all of {path} until the agent writes it again: "
-            f"{'; '.join(problems)}",
+            f"{'; '.join(map(str, problems))}",
         )
 
     def make_daemon(link: GuardianLink) -> Daemon:
@@ -125,14 +125,14 @@ def _exit_after_thread_error(failed: threading.ExceptHookArgs) -> None:
 
 def _load_agent_config(
     path: str, agent_group: int, *, allow_exec: bool
-) -> tuple[SidecarConfig, list[str]]:
+) -> tuple[SidecarConfig, list[Problem]]:
     """Return the agent's configuration and its problems. An unusable file counts as empty."""
     share_folder(Path(path).parent, agent_group, _CONFIG_FOLDER_MODE)
     try:
         loaded = load_from_agent(path, allow_exec=allow_exec)
     except ConfigError as error:
-        return SidecarConfig(), [str(problem) for problem in error.problems]
-    return loaded.config, [str(problem) for problem in loaded.problems]
+        return SidecarConfig(), error.problems
+    return loaded.config, list(loaded.problems)
 
 
 def _raise_file_limit() -> None:

@@ -9,7 +9,7 @@ from typing import Any
 
 from carp_common.runtime.logs import log_event
 from carp_common.status.sidecar import ConfigStatus
-from carp_protocol.errors import ConfigError
+from carp_protocol.errors import ConfigError, Problem
 from carp_protocol.settings.agent import AgentConfigResult
 from carp_protocol.settings.config import SidecarConfig
 from carp_sidecar.daemon.config_changes import config_changes
@@ -31,7 +31,7 @@ class Reloader:
         self,
         path: str,
         config: SidecarConfig,
-        problems: Sequence[str],
+        problems: Sequence[Problem],
         *,
         has_agent: bool,
         allow_exec: bool,
@@ -95,7 +95,7 @@ class Reloader:
             "path": self._path,
             "generation": self._generation,
             "loaded": self._loaded,
-            "problems": self.problems,
+            "problems": [str(problem) for problem in self.problems],
             "refused": self._refused,
             "notices": [str(notice) for notice in self.config.notices],
         }
@@ -117,17 +117,17 @@ class Reloader:
                 )
             except ConfigError as error:
                 errors = [str(problem) for problem in error.problems]
-                self.problems = errors
+                self.problems = error.problems
             else:
                 errors = self._restart_errors(loaded.config)
-                self.problems = errors
+                self.problems = [Problem("", error) for error in errors]
                 if not errors:
                     await self._use(loaded)
             change = {
                 "event": "config",
                 "generation": self.config.generation,
                 "runs": not errors,
-                "problems": self.problems,
+                "problems": [str(problem) for problem in self.problems],
             }
             self._report(change)
             return errors
@@ -146,7 +146,7 @@ class Reloader:
         self.log_notices()
         self._loaded = iso_time()
         self._generation = loaded.config.generation
-        self.problems = [str(problem) for problem in loaded.problems]
+        self.problems = list(loaded.problems)
         self._refused = loaded.refused
 
     def _read(self) -> AgentConfigResult:

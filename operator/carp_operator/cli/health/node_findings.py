@@ -20,7 +20,7 @@ from carp_operator.cli.text import age, count, listed, named
 from carp_operator.groups.doubts import Doubt, Effect
 from carp_operator.groups.status.avoided_hosts import find_avoided
 from carp_operator.groups.status.node_warnings import NodeWarning, Origin, warnings_with_origins
-from carp_protocol.errors import group_of_problem
+from carp_protocol.errors import group_in_place
 
 RECENT_S = 900.0
 """For how long the status shows a warning that was logged once."""
@@ -97,7 +97,7 @@ def _member_nodes(groups: Iterable[GroupSnapshot], snapshot: Snapshot) -> dict[s
 def _concerns(problem: str, groups: Iterable[str]) -> bool:
     """Whether a node's problem concerns the whole node or one of ``groups`` (all, if empty)."""
     names = tuple(groups)
-    return not names or group_of_problem(problem) in (*names, None)
+    return not names or group_in_place(problem) in (*names, None)
 
 
 def _report_findings(

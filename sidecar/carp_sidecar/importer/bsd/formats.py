@@ -142,9 +142,8 @@ def _prepare_text(file: str, text: str, host: BsdHost) -> str:
         raise UnreadableFile(
             file, "is larger than 1 MB, the limit for such a file; check that it is the right one"
         )
-    for number, message in odd_characters(without_escapes(text)):
-        # The code point is omitted, because the character may be part of a password.
-        host.leave(Line(file, number, ""), "line", "It " + re.sub(r" \(U\+\w+\)", "", message))
+    for number, message in odd_characters(without_escapes(text), code_points=False):
+        host.leave(Line(file, number, ""), "line", f"It {message}")
     return _TEMPLATE.sub(UNKNOWN, text)
 
 
