@@ -24,6 +24,8 @@ CONFIG = "sidecar.toml"
 _QUOTES = {"'": "\\(aq", "`": "\\(ga", "^": "\\(ha"}
 _ESCAPES = {"\\": "\\e", "-": "\\-", **_QUOTES}
 _NO_HYPHENATION = (".nh", ".ad l")
+_HELP_OPTION = (".TP", r"\fB\-h\fR, \fB\-\-help\fR", "show the help and exit")
+"""argparse-manpage leaves this option out."""
 _CONFIG_DESCRIPTION = """\
 carp-sidecar reads /etc/kubecarp/sidecar.toml. All members of a group need the same vhid,
 addresses and key. A duration is a string with a unit, such as "500ms", "1s" or "2m".
@@ -64,7 +66,9 @@ def man_pages(date: str) -> dict[str, str]:
     for command, command_parser in commands.items():
         name = f"{PROGRAM}-{command}"
         page = _command_page(name, summaries[command], command_parser, date)
-        pages[f"{name}.{SECTION}"] = [page, ".SH SEE ALSO", _reference(PROGRAM)]
+        heading = [] if ".SH OPTIONS" in page else [".SH OPTIONS"]
+        lines = [page, *heading, *_HELP_OPTION, ".SH SEE ALSO", _reference(PROGRAM)]
+        pages[f"{name}.{SECTION}"] = lines
     pages[f"{CONFIG}.5"] = _config_page(date)
     return {name: "\n".join(lines) + "\n" for name, lines in pages.items()}
 

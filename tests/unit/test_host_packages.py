@@ -67,8 +67,7 @@ def test_the_man_pages_have_every_command_and_option():
     for command, parser in build_parser()[1].items():
         assert f".BR carp-sidecar-{command} (8)" in overview
         options = pages[f"carp-sidecar-{command}.8"].partition(".SH OPTIONS")[2]
-        names = {option for action in parser._actions for option in action.option_strings} - {"-h", "--help"}
-        assert all(f"\\fB{option}\\fR" in options for option in names)
+        assert all(f"\\fB{option}\\fR" in options for action in parser._actions for option in action.option_strings)
 
 
 def test_the_man_pages_do_not_depend_on_the_width_or_colors_of_the_terminal(monkeypatch):
