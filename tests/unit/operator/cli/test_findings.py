@@ -281,7 +281,7 @@ def test_services_that_do_not_get_what_they_ask_for_are_counted(names, headline)
             "WARNING NotSeen: the operator has not looked at it yet; does it run, and with loadBalancer.enabled=true?",
         ),
         ("Invalid", "WARNING Invalid: why"),
-        (PoolReason.REVERSED, f"NOTE {PoolReason.REVERSED}: why"),
+        (PoolReason.REVERSED, f"INFO {PoolReason.REVERSED}: why"),
     ],
 )
 def test_a_pool_that_does_not_serve_is_named_unless_a_group_was_asked_for(reason, finding):
