@@ -9,6 +9,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from carp_agent.endpoints import Stats, handle_request
 from carp_agent.kube.kubeapi import ApiHealth
+from carp_common.documents.schema import read
+from carp_common.objects.detour_report import DetourReport
 from carp_common.runtime.logs import Log
 from carp_operator.metrics import Metrics as OperatorMetrics
 from carp_sidecar.console.metrics import render
@@ -128,7 +130,7 @@ def sidecar_page() -> str:
 def agent_page() -> str:
     stats = Stats(ApiHealth(Log("info")))
     stats.contact.last = 1.0
-    stats.detour = {"active": True}
+    stats.detour = read(DetourReport, {"active": True})
     return handle_request("/metrics", stats, 2.0)[1]
 
 
