@@ -5,7 +5,7 @@ the same object again and creates no duplicate.
 """
 
 import hashlib
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from carp_common.objects import k8s
@@ -13,7 +13,9 @@ from carp_common.objects.group import GroupStatus, Master
 from carp_common.objects.group_report import GroupReport
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import key_ring_name
+from carp_operator.api.node import Node
 from carp_operator.api.reasons import ConditionType, EventReason, Reason
+from carp_operator.groups.status.avoided_hosts import Avoidance
 from carp_operator.groups.status.member_status import WarningKey
 from carp_operator.groups.world import KeyRing, key_number
 
@@ -267,3 +269,32 @@ def _event(
         when=when,
         warning=warning,
     )
+
+
+def avoidance_events(
+    nodes: Mapping[str, Node], before: Mapping[str, Avoidance], now: Mapping[str, Avoidance]
+) -> Iterator[Event]:
+    """Yield an Event for each host that is avoided in only one of ``before`` and ``now``."""
+    for host in sorted((before.keys() ^ now.keys()) & nodes.keys()):
+        since, reporter, has_rules = now.get(host) or before[host]
+        if host in now:
+            reason = EventReason.HOST_AVOIDED
+            consequence = ", so new connections avoid its pods" if has_rules else ""
+            note = f"{host} has not answered {reporter} since {since}{consequence}"
+        else:
+            reason = EventReason.HOST_USED_AGAIN
+            note = (
+                f"no node avoids the pods of {host} any more"
+                if has_rules
+                else f"no node reports {host} as silent any more"
+            )
+        yield Event(
+            kind="Node",
+            group=host,
+            uid=nodes[host].uid,
+            reason=reason,
+            action="Probe",
+            note=note,
+            when=since,
+            warning=host in now,
+        )

@@ -7,9 +7,10 @@ from msgspec import structs
 
 from carp_common.documents.schema import read
 from carp_common.objects.group import GroupStatus, Master
-from carp_operator.groups.status.avoided_hosts import Avoidance, avoidance_events
+from carp_operator.groups.status.avoided_hosts import Avoidance
 from carp_operator.groups.status.events import (
     Event,
+    avoidance_events,
     handover_events,
     key_events,
     spec_events,
