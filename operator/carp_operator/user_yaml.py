@@ -35,11 +35,13 @@ def read_yaml(
     try:
         try:
             _check_limits(yaml.parse(text, _FAST_LOADER))
+            nodes = list(yaml.compose_all(text, _FAST_LOADER))
         except yaml.YAMLError:
             # The parser in C is much faster, but rejects a few files that the one in Python
             # accepts.
             _check_limits(yaml.parse(text, loader))
-        documents = yaml.load_all(text, loader)
+            nodes = list(yaml.compose_all(text, loader))
+        documents = map(loader("").construct_document, nodes)
         return [document for document in documents if document is not None], warnings
     except _LimitExceeded as error:
         message = str(error)

@@ -6,7 +6,7 @@ Data flows one way, and import-linter checks that no import leads back::
     reads the cluster > a Snapshot  >   findings, no IO  >  tables and JSON
 
 ``main.py`` lists the commands. Each is in the module of the same name: here, or in ``show/``,
-``moves/``, ``checks/`` and ``static/``.
+``moves/``, ``checks/`` and ``static/``. ``import`` is in ``importer/``.
 
 The terms of ``carp_operator.api`` apply. A *finding* is one problem or note. A host is *silent* if
 it does not answer the detour's pings, and *avoided* while its pods get no new connections. The

@@ -39,6 +39,7 @@ _COMMANDS = {
     "drain": "moves.drain",
     "doctor": "checks.doctor",
     "reassign": "moves.reassign",
+    "import": "importer.command",
     "rotate-key": "rotate_key",
     "render": "static.render",
     "static-pod": "static.static_pod",
@@ -56,7 +57,7 @@ _EPILOG = f"""\b
 exit codes:
   0     done
   1     the command failed, or something needs attention
-        (status --check, drain --simulate, maintenance on)
+        (status --check, drain --simulate, maintenance on, import)
   2     wrong usage, or manifests that cannot run
 
 \b
@@ -81,6 +82,7 @@ examples:
   kubectl carp balance                        share the groups evenly among the nodes
   kubectl carp drain --simulate node-a        what would move where
   kubectl carp doctor 192.0.2.10              does the network allow this address?
+  kubectl carp import > pools.yaml            the pools of MetalLB, kube-vip or Cilium
   kubectl carp render -f carpgroup.yaml --node cp-1=10.0.0.11/24 --node cp-2=10.0.0.12/24 -o static
 
 `kubectl carp COMMAND --help` says more about a command.

@@ -79,7 +79,7 @@ def read(kind: type[_Document], value: object) -> _Document:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError:
         # Go writes null for an empty list or time. That is rare, so the first attempt is direct.
-        return msgspec.convert(_without_nulls(value), kind)
+        return msgspec.convert(without_nulls(value), kind)
 
 
 def salvage(kind: type[_Document], value: object) -> _Document:
@@ -108,10 +108,11 @@ def _is_valid(kind: type[Document], value: Json) -> bool:
     return True
 
 
-def _without_nulls(value: object) -> object:
+def without_nulls(value: object) -> object:
+    """Return parsed JSON without the fields that are null, at every depth."""
     if isinstance(value, Mapping):
-        return {name: _without_nulls(inner) for name, inner in value.items() if inner is not None}
-    return list(map(_without_nulls, value)) if isinstance(value, list) else value
+        return {name: without_nulls(inner) for name, inner in value.items() if inner is not None}
+    return list(map(without_nulls, value)) if isinstance(value, list) else value
 
 
 def write(document: Document) -> Json:

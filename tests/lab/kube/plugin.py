@@ -15,3 +15,10 @@ def path_with_kubectl():
 
 def plugin(kubeconfig, *words):
     return ["env", path_with_kubectl(), f"KUBECONFIG={kubeconfig}", PLUGIN, *words]
+
+
+def run_guide(plane, commands, folder, timeout_s=120.0):
+    """Runs commands of the manual in a shell in ``folder``, until one fails; their output."""
+    path = f"PATH={Path(PLUGIN).parent}{os.pathsep}{path_with_kubectl().removeprefix('PATH=')}"
+    environment = [path, f"HOME={plane.directory}", f"KUBECONFIG={plane._local_admin}"]
+    return plane.namespace.run("env", "-C", str(folder), *environment, "sh", "-ec", commands, timeout_s=timeout_s)

@@ -1,0 +1,151 @@
+"""Asks the operator's planner what the imported pools would do to the Services. No IO."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from carp_common.documents.json_types import Json
+from carp_operator.api.group import read_addresses, read_group
+from carp_operator.api.names import ADDRESSES_ANNOTATION, LOAD_BALANCER_CLASS
+from carp_operator.api.node import read_carp_node, read_node
+from carp_operator.api.pool import AddressRange, CarpPool, read_pool
+from carp_operator.api.service import Service
+from carp_operator.cli.importer.reading import Input
+from carp_operator.cli.importer.report import Report
+from carp_operator.cli.text import count, listed
+from carp_operator.groups.world import World
+from carp_operator.services.addresses import Assignment, assign
+from carp_operator.services.inventory import collect_pools
+from carp_operator.services.ownership import own_groups
+from carp_operator.services.pools import Address, Pools
+from carp_operator.services.probes import read_results
+from carp_operator.services.records import AddressRecords
+from carp_operator.services.subnets import Subnets
+from carp_protocol.errors import Problem
+
+_OUR_CLASSES = ("", LOAD_BALANCER_CLASS)
+_FORMER_CLASSES = ("metallb", "kube-vip", "cilium")
+"""Parts of the loadBalancerClass of the programs that kubecarp replaces."""
+_ALL_NETWORKS = (AddressRange(4, 0, 2**32 - 1), AddressRange(6, 0, 2**128 - 1))
+_NEWEST = "9999"
+"""The creation time of an imported pool, which sorts after that of every stored one."""
+
+
+def check_services(manifests: Sequence[Json], source: Input, report: Report) -> None:
+    """Add to the report each Service that would lose or change its address."""
+    imported = [replace(read_pool(body), created=_NEWEST) for body in manifests]
+    world = _world(imported, source, report)
+    pools = _collect_pools(world)
+    if pools.has_reports:
+        _check_interfaces(imported, world, report)
+    else:
+        pools.networks = _ALL_NETWORKS
+        if source.is_cluster:
+            report.note("The nodes' subnets were not checked; install kubecarp, and import again.")
+    services = [service for service in source.services if service.is_load_balancer]
+    assignments = assign(source.services, pools, world.namespaces, _OUR_CLASSES)
+    for service in sorted(services, key=lambda service: service.key):
+        if assignment := assignments.get(service.key):
+            message = _change(service, assignment, pools, is_cluster=source.is_cluster)
+        else:
+            message = _why_unserved(service, pools)
+        if message:
+            report.services.append(Problem(f"Service {service.key}", message))
+    if services or source.is_cluster:
+        report.note(f"Checked against {count(len(services), 'Service')} of type LoadBalancer.")
+    else:
+        report.note(
+            "No Service was checked. To check them, add `-f -` and pipe in "
+            "`kubectl get services,namespaces -A -o yaml`."
+        )
+
+
+def _world(imported: Sequence[CarpPool], source: Input, report: Report) -> World:
+    """Return what the operator would see after the pools have been applied."""
+    pools = {pool.name: pool for pool in source.parsed("CarpPool", read_pool)}
+    if replaced := [pool.name for pool in imported if pool.name in pools]:
+        report.note(f"Applying the result changes the existing CarpPool {listed(replaced)}.")
+    return World(
+        pools=pools | {pool.name: pool for pool in imported},
+        services={service.key: service for service in source.services},
+        namespaces=source.namespaces,
+        nodes={node.name: node for node in source.parsed("Node", read_node)},
+        carp_nodes={node.name: node for node in source.parsed("CarpNode", read_carp_node)},
+        groups={group.name: group for group in source.parsed("CarpGroup", read_group)},
+    )
+
+
+def _collect_pools(world: World) -> Pools:
+    generated = own_groups(world, ())
+    subnets = Subnets(world.carp_nodes.values())
+    probes = read_results(world, generated)
+    return collect_pools(world, generated, subnets, AddressRecords(), {}, probes)
+
+
+def _check_interfaces(imported: Sequence[CarpPool], world: World, report: Report) -> None:
+    """Report the interfaces that no node has, which the assignment of addresses ignores."""
+    interfaces = {one.name for node in world.carp_nodes.values() for one in node.interfaces}
+    for pool in imported:
+        place = f"CarpPool {pool.name}"
+        if (name := pool.group.get("interface", {}).get("name")) and name not in interfaces:
+            message = f"no node reports an interface {name}; correct or remove group.interface"
+            report.differs(place, message)
+
+
+def _change(service: Service, assignment: Assignment, pools: Pools, *, is_cluster: bool) -> str:
+    """Describe what changes for a Service that kubecarp would manage, or return ""."""
+    problem = assignment.waiting or next(iter(assignment.in_wrong_pool.values()), None)
+    if lost := [address for address in service.addresses if address not in assignment.addresses]:
+        new = [address for address in assignment.addresses if address not in service.addresses]
+        outcome = f"would lose {_listed(lost)}" + (f" and get {_listed(new)}" if new else "")
+        cause = problem.message if problem else _why_moved(service, lost, pools)
+        return f"{outcome}: {cause}"
+    for address in service.addresses:
+        if not pools.is_usable(address):
+            cause = pools.why_no_network(str(address), "give the nodes an address there")
+            return f"would not answer at {address}: {cause}"
+    # In a cluster, a Service without an address is waiting already, and loses nothing.
+    if problem and (service.addresses or not is_cluster):
+        outcome = "would not get what it asks for" if service.addresses else "would get no address"
+        return f"{outcome}: {problem.message}"
+    return assignment.remark.message if assignment.remark else ""
+
+
+def _why_moved(service: Service, lost: Sequence[Address], pools: Pools) -> str:
+    """Explain a new address, for which the planner has no message because nothing has failed."""
+    address = lost[0]
+    requested = [one for one in read_addresses(service.requests) if one.version == address.version]
+    if requested and address not in requested:
+        return f"it asks for {_listed(requested)}; to stay, let it ask for {address}"
+    if sum(other.version == address.version for other in service.addresses) > 1:
+        return f"it can have one IPv{address.version} address; create a Service for each"
+    return (
+        f"another Service has it in CarpPool {pools.name_of(address)}; to share it, give both the "
+        "same annotation kubecarp.io/share and different ports"
+    )
+
+
+def _why_unserved(service: Service, pools: Pools) -> str:
+    """Explain why kubecarp would leave a Service alone, or return "" if that is no loss."""
+    addresses = service.addresses or read_addresses(service.requests)
+    outcome = f"would lose {_listed(addresses)}" if addresses else "would get no address"
+    if (name := service.load_balancer_class) not in _OUR_CLASSES:
+        if not any(map(pools.owner, addresses)) and not any(one in name for one in _FORMER_CLASSES):
+            return ""
+        return (
+            f"{outcome}: it has the loadBalancerClass {name}; create it again without the class, "
+            f"and with its address in the annotation {ADDRESSES_ANNOTATION}"
+        )
+    cause = next(_foreign_addresses(service, pools), "its status has a host name; remove that")
+    return f"{outcome}: {cause}"
+
+
+def _foreign_addresses(service: Service, pools: Pools) -> Iterator[str]:
+    for address in service.addresses:
+        if description := pools.reserved.get(address):
+            yield f"{address} is {description}; let the Service ask for another address first"
+        elif not pools.is_ours(address):
+            yield f"{address} is in no CarpPool; add it to one, or keep the old program for it"
+
+
+def _listed(addresses: Sequence[Address]) -> str:
+    return listed(map(str, addresses))
