@@ -65,7 +65,8 @@ nodes can pull. Write the name of your registry instead of `registry.example.com
 docker build -t registry.example.com/kubecarp:VERSION .
 docker push registry.example.com/kubecarp:VERSION
 helm install kubecarp charts/kubecarp --namespace kubecarp-system --create-namespace --set \
-image.repository=registry.example.com/kubecarp --wait
+image.repository=registry.example.com/kubecarp --wait \\
+    --set 'pools.lan.addresses={192.0.2.200-192.0.2.209}'
 ```
 """,
     "kubernetes": """\
@@ -112,7 +113,8 @@ _PUBLISHED = {
     "chart": """\
 ```
 helm install kubecarp oci://ghcr.io/OWNER/charts/kubecarp --version VERSION --namespace \
-kubecarp-system --create-namespace --wait
+kubecarp-system --create-namespace --wait \\
+    --set 'pools.lan.addresses={192.0.2.200-192.0.2.209}'
 ```
 """,
     "kubernetes": """\

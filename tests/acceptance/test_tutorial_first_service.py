@@ -124,7 +124,7 @@ def test_the_tutorial_serves_a_page_before_and_after_a_handover(kubecarp, paste)
 
 
 def test_the_readme_gives_a_service_an_address(kubecarp, paste):
-    paste(README_SERVICE)
+    paste(CREATE_POOL + README_SERVICE)  # tests/cluster/test_values.py gets the pool from the values.
     (address,) = assigned(kubecarp.api)
     assert address.startswith("10.77.0.1")
     assert "200 OK" in paste(f"kubectl wait deployment/web --for=condition=Available --timeout=3m\n{REQUEST}")

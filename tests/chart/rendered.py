@@ -9,7 +9,7 @@ from lab.kube.kube_client import Json
 def pods(objects: list[Json]) -> Iterator[tuple[str, Json]]:
     """Every pod of the chart: the name of what makes it, and its spec."""
     for one in objects:
-        if one["kind"] in ("Deployment", "DaemonSet"):
+        if one["kind"] in ("Deployment", "DaemonSet", "Job"):
             yield one["metadata"]["name"], one["spec"]["template"]["spec"]
         elif one["kind"] == "Pod":
             yield one["metadata"]["name"], one["spec"]

@@ -21,8 +21,9 @@ from tools.release import Release, write_release
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run test_install.py last, because it removes the installation that the other tests share."""
-    items.sort(key=lambda item: item.path == Path(__file__).with_name("test_install.py"))
+    """Run those files last that remove the installation that the other tests share."""
+    last = {Path(__file__).with_name(name) for name in ("test_install.py", "test_values.py")}
+    items.sort(key=lambda item: item.path in last)
 
 
 @pytest.fixture(scope="session")

@@ -8,18 +8,19 @@ from lab.fakes.service_world import ServiceWorld
 from unit.operator.fake_cluster import NOW, FakeApi, lease, run
 
 TUTORIAL = "docs/tutorials/first-service.md"
+RANGE = "192.0.2.200-192.0.2.209"
 
 
 def test_the_readme_installs_as_the_manual_does():
     chart, plugin = code_blocks("README.md", "Install it in Kubernetes")
-    assert chart == "".join(code_blocks(TUTORIAL, "1. Build the image") + code_blocks(TUTORIAL, "2. Install the chart"))
+    manual = "".join(code_blocks(TUTORIAL, "1. Build the image") + code_blocks(TUTORIAL, "2. Install the chart"))
+    assert chart == f"{manual.rstrip()} \\\n    --set 'pools.lan.addresses={{{RANGE}}}'\n"
     assert [plugin] == code_blocks("docs/how-to/install.md", "Install the kubectl plugin")
 
 
 def test_the_first_tutorial_has_the_pool_of_the_readme():
     (pool,) = code_blocks(TUTORIAL, "3. Create a pool")
-    (commands,) = code_blocks("README.md", "A Service in a cluster")
-    assert commands.startswith(pool)
+    assert f"metadata: {{name: lan}}\nspec:\n  addresses: [{RANGE}]\n" in pool
 
 
 def cluster_of_the_readme():
