@@ -17,16 +17,15 @@ pytestmark = [
     pytest.mark.timeout(600),
 ]
 
-CRD = "apiextensions.k8s.io/v1/CustomResourceDefinition"
+RUNNING = "app.kubernetes.io/component in (agent,operator)"
 ADDRESS, OTHER_ADDRESS = "10.77.0.101", "10.77.0.102"
 
 
 def remove_kubecarp(cluster: RealCluster) -> None:
     cluster.helm("uninstall", RELEASE, "--namespace", NAMESPACE, "--ignore-not-found", "--wait")
-    for plural in "carpgroups", "carppools", "carpnodes":
-        if cluster.api.find(CRD, f"{plural}.kubecarp.io"):
-            cluster.api.delete(CRD, f"{plural}.kubecarp.io")
-    wait_until(lambda: not cluster.api.list(CRD) and not cluster.api.list("v1/Pod", NAMESPACE), READY_S, "it is gone")
+    crds = [f"{plural}.kubecarp.io" for plural in ("carpgroups", "carppools", "carpnodes")]
+    cluster.plane.run("kubectl", "delete", "crd", "--ignore-not-found", *crds, timeout_s=READY_S)
+    wait_until(lambda: not cluster.api.list("v1/Pod", NAMESPACE, labelSelector=RUNNING), READY_S, "its pods are gone")
 
 
 @pytest.fixture

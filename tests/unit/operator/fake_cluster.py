@@ -202,6 +202,7 @@ def _path(body: Json) -> str:
         "IngressClass": paths.ingress_classes(),
         "GatewayClass": paths.gateway_classes(),
         "NetworkPolicy": paths.network_policies(namespace),
+        "Namespace": paths.namespaces(),
         "Node": paths.nodes(),
         "CarpPool": paths.carp_pools(),
         "Lease": paths.leases(namespace or "kubecarp-system"),

@@ -189,6 +189,9 @@ class ClusterStatus:
             yield from _statement(names, kind, "{} needs attention", "{} need attention")
         if self.not_spread:
             yield count(self.not_spread, "Service is not spread", "Services are not spread")
+        notes = [one.code for findings in self.service_findings.values() for one in findings]
+        if outside := notes.count(Note.OUTSIDE_POOL):
+            yield count(outside, "Service is outside its pool", "Services are outside their pool")
         codes = {finding.code for findings in self.node_findings.values() for finding in findings}
         yield from (text for code, text in _NOTE_HEADLINES.items() if code in codes)
         if any(group.is_unseen for group in self.groups):

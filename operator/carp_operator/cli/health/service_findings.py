@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from carp_common.documents.egress import EgressReason
 from carp_common.status.severity import Severity
+from carp_operator.api.group import read_addresses
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import (
     ConditionType,
@@ -15,6 +16,7 @@ from carp_operator.api.reasons import (
 )
 from carp_operator.api.service import Service
 from carp_operator.cli.health.findings import Finding, Kind, ObjectRef
+from carp_operator.cli.model.outside_pools import outside_addresses
 from carp_operator.cli.model.pending_services import NO_POOL, awaited_pools, is_unclaimed
 from carp_operator.cli.model.snapshot import Snapshot
 from carp_operator.cli.text import listed
@@ -72,6 +74,30 @@ def link_to_pools(
                 replace(one, objects=pools) for one in findings[service.key]
             )
     return linked
+
+
+def outside_findings(services: Iterable[Service], snapshot: Snapshot) -> dict[str, Finding]:
+    """Return a note for each Service whose address is in no pool, and is still served by us."""
+    # Our condition on a Service proves nothing, because it outlasts an uninstallation.
+    served = {address for group in snapshot.groups if group.pool for address in group.addresses}
+    findings = {}
+    for service in services if snapshot.has_all_pools else ():
+        addresses = [ip for ip in outside_addresses(service, snapshot.pools) if str(ip) in served]
+        if not addresses:
+            continue
+        command = f"run `kubectl carp reassign {service.key}`"
+        if not snapshot.pools:
+            remedy = f"create one, and {command}"
+        elif set(addresses) & set(read_addresses(service.requests)):
+            remedy = "let the Service ask for another address, or add this one to a pool"
+        else:
+            remedy = f"for a new address, {command}"
+        subject = " and ".join(map(str, addresses)) + (" are" if addresses[1:] else " is")
+        message = f"{subject} in no CarpPool; {remedy}"
+        findings[service.key] = Finding(
+            Severity.INFO, Note.OUTSIDE_POOL, message, facts=(service.key,)
+        )
+    return findings
 
 
 def is_not_spread(service: Service) -> bool:

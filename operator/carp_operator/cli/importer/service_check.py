@@ -14,12 +14,9 @@ from carp_operator.cli.importer.report import Report
 from carp_operator.cli.text import count, listed
 from carp_operator.groups.world import World
 from carp_operator.services.addresses import Assignment, assign
-from carp_operator.services.inventory import collect_pools
-from carp_operator.services.ownership import own_groups
 from carp_operator.services.pools import Address, Pools
-from carp_operator.services.probes import read_results
+from carp_operator.services.preview import preview_pools
 from carp_operator.services.records import AddressRecords
-from carp_operator.services.subnets import Subnets
 from carp_protocol.errors import Problem
 
 _OUR_CLASSES = ("", LOAD_BALANCER_CLASS)
@@ -34,7 +31,7 @@ def check_services(manifests: Sequence[Json], source: Input, report: Report) -> 
     """Add to the report each Service that would lose or change its address."""
     imported = [replace(read_pool(body), created=_NEWEST) for body in manifests]
     world = _world(imported, source, report)
-    pools = _collect_pools(world)
+    pools = preview_pools(world, AddressRecords())
     if pools.has_reports:
         _check_interfaces(imported, world, report)
     else:
@@ -72,13 +69,6 @@ def _world(imported: Sequence[CarpPool], source: Input, report: Report) -> World
         carp_nodes={node.name: node for node in source.parsed("CarpNode", read_carp_node)},
         groups={group.name: group for group in source.parsed("CarpGroup", read_group)},
     )
-
-
-def _collect_pools(world: World) -> Pools:
-    generated = own_groups(world, ())
-    subnets = Subnets(world.carp_nodes.values())
-    probes = read_results(world, generated)
-    return collect_pools(world, generated, subnets, AddressRecords(), {}, probes)
 
 
 def _check_interfaces(imported: Sequence[CarpPool], world: World, report: Report) -> None:

@@ -17,8 +17,10 @@ from carp_operator.api.service import Service
 from carp_operator.cli.access.session import DONE, FAILED, Session, cluster_options, wait_options
 from carp_operator.cli.access.waiting import Deadline
 from carp_operator.cli.lookup import service_named
+from carp_operator.cli.model.outside_pools import outside_addresses
 from carp_operator.cli.terminal import Screen
 from carp_operator.cli.text import unknown
+from carp_operator.services.preview import preview_reassignment
 
 _TIMEOUT_S = 15
 _FAILURE_REASONS = (
@@ -42,6 +44,7 @@ joins the Services that have the same value in the annotation kubecarp.io/share.
 \b
 examples:
   kubectl carp reassign default/web
+  kubectl carp reassign --all --dry-run
   kubectl carp reassign --all
 """
 
@@ -54,11 +57,18 @@ examples:
     is_flag=True,
     help="all whose address is in no CarpPool, or belongs to a node",
 )
+@click.option("--dry-run", is_flag=True, help="only show what would happen to each Service")
 @wait_options(_TIMEOUT_S)
 @cluster_options(services="services")
 @click.pass_obj
 def command(
-    session: Session, services: tuple[str, ...], all_services: bool, timeout: float, no_wait: bool
+    session: Session,
+    services: tuple[str, ...],
+    *,
+    all_services: bool,
+    dry_run: bool,
+    timeout: float,
+    no_wait: bool,
 ) -> int:
     """Run ``kubectl carp reassign``, and return the exit code."""
     if bool(services) == all_services:
@@ -74,13 +84,29 @@ def command(
         chosen = _choose_all(by_key.values(), cluster.pools(), screen)
     else:
         chosen = [_find_service(argument, by_key) for argument in services]
-    for service in chosen:
+    if dry_run:
+        return _preview(session, screen, chosen)
+    # The operator may plan after each request. In its own order, the result is that of a dry run.
+    for service in sorted(chosen, key=lambda one: (not one.requests, one.created, one.uid)):
         cluster.reassign(service, session.clock.time())
     if no_wait:
         return DONE
     deadline = Deadline(timeout, session.clock)
     exit_codes = [_wait_for_result(session, screen, service, deadline) for service in chosen]
     return max(exit_codes, default=DONE)  # One Service that has failed makes the command fail.
+
+
+def _preview(session: Session, screen: Screen, chosen: Sequence[Service]) -> int:
+    """Print what the command would print, and return the exit code that it would have."""
+    keys = {service.key for service in chosen}
+    results = preview_reassignment(session.cluster.world(), keys, session.cluster_time())
+    exit_code = DONE
+    for before in chosen:
+        if after := results.get(before.key):  # Otherwise, it has been deleted.
+            code, message = _describe_result(before, after)
+            screen.say(f"{before.key}: {message} (dry run)")
+            exit_code = max(exit_code, code)
+    return exit_code
 
 
 def _choose_all(
@@ -106,13 +132,9 @@ def _find_service(argument: str, by_key: Mapping[str, Service]) -> Service:
     raise OperatorError(unknown("LoadBalancer Service", argument, list(by_key)))
 
 
-def _is_in_pools(service: Service, pools: Sequence[CarpPool]) -> bool:
-    return all(any(address in pool for pool in pools) for address in service.addresses)
-
-
 def _has_to_move(service: Service, pools: Sequence[CarpPool]) -> bool:
     is_in_use = service.condition.reason == ServiceReason.ADDRESS_IN_USE
-    return bool(service.condition) and (is_in_use or not _is_in_pools(service, pools))
+    return is_in_use or bool(outside_addresses(service, pools))
 
 
 def _skip_message(service: Service) -> str | None:
@@ -139,19 +161,22 @@ def _wait_for_result(session: Session, screen: Screen, before: Service, deadline
         after = deadline.ask(lambda: session.cluster.service(before))
         if after is None:
             return DONE  # The Service has been deleted.
-        reason = after.condition.reason
-        if reason == ServiceReason.REASSIGN:
-            continue
-        is_unsolved = reason in _FAILURE_REASONS and after.addresses == before.addresses
-        if is_unsolved or reason == ServiceReason.KEPT or (after.condition and not after.addresses):
-            screen.say(f"{before.key}: {after.condition.message}")
-            return FAILED
-        new = ", ".join(map(str, after.addresses)) or "no address"
-        old = ", ".join(map(str, before.addresses))
-        if new != old:
-            screen.say(f"{before.key}: {new} (was {old})")
-        else:
-            because = ", because it asks for this address" if before.requests else ""
-            screen.say(f"{before.key}: {new}, as before{because}")
-        return DONE
+        if not after.reassigned:
+            exit_code, message = _describe_result(before, after)
+            screen.say(f"{before.key}: {message}")
+            return exit_code
     raise OperatorError(f"{before.key}: the operator has not answered; does it run?")
+
+
+def _describe_result(before: Service, after: Service) -> tuple[int, str]:
+    """Return the exit code and the message for a Service that the operator has answered."""
+    reason = after.condition.reason
+    is_unsolved = reason in _FAILURE_REASONS and after.addresses == before.addresses
+    if is_unsolved or reason == ServiceReason.KEPT or (after.condition and not after.addresses):
+        return FAILED, after.condition.message
+    new = ", ".join(map(str, after.addresses)) or "no address"
+    old = ", ".join(map(str, before.addresses))
+    if new != old:
+        return DONE, f"{new} (was {old})"
+    because = ", because it asks for this address" if before.requests else ""
+    return DONE, f"{new}, as before{because}"

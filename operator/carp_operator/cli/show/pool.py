@@ -1,6 +1,6 @@
 """Lays out the output of ``kubectl carp describe`` for one CarpPool. No IO."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -16,12 +16,19 @@ from carp_operator.api.selector import Selector
 from carp_operator.cli.health.cluster_status import ClusterStatus
 from carp_operator.cli.health.findings import Finding, Kind, worst
 from carp_operator.cli.health.repeats import mark_repeats, merge_by_cause
+from carp_operator.cli.model.outside_pools import outside_addresses
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.show.documents import finding_documents, preference_fields
 from carp_operator.cli.show.views import describe_preference, finding_table, master_cell
+from carp_operator.cli.suggestions import with_options
 from carp_operator.cli.terminal import compact_table, fact_table
-from carp_operator.cli.text import listed
+from carp_operator.cli.text import count, listed
 from carp_operator.services.pools import describe_ranges
+
+_HOW_TO_REASSIGN = (
+    "They keep these addresses. `kubectl carp reassign --all --dry-run` shows the new ones, "
+    "and without --dry-run it moves the Services."
+)
 
 
 class Assigned(NamedTuple):
@@ -42,6 +49,8 @@ class PoolDetail:
     """The findings of the pool, its groups and its Services, each with its subject."""
     nodes: Mapping[str, Node] | None = None
     """None if the user may not list Nodes."""
+    outside: tuple[Assigned, ...] = ()
+    """The addresses that were removed from the pool, and that Services still have."""
 
     @property
     def ranges(self) -> list[str]:
@@ -64,11 +73,17 @@ def find_pool_detail(pool: CarpPool, snapshot: Snapshot, status: ClusterStatus) 
         if address in pool
     )
     assigned = [Assigned(str(ip), key, by_address.get(str(ip))) for _, ip, key in users]
+    outside = [
+        Assigned(str(ip), service.key, by_address.get(str(ip)))
+        for service in snapshot.services
+        for ip in outside_addresses(service, snapshot.pools)
+        if str(ip) in by_address or service.key in pool.status.outside
+    ]
     subjects = {
         "operator",
         f"pool {pool.name}",
         *(group.name for group in groups),
-        *(one.service for one in assigned),
+        *(one.service for one in (*assigned, *outside)),
     }
     # No nodes and no writes are shown here, so their findings cannot explain the others.
     shown = mark_repeats(replace(status, node_findings={}, write_findings=()))
@@ -76,17 +91,21 @@ def find_pool_detail(pool: CarpPool, snapshot: Snapshot, status: ClusterStatus) 
         (subject, finding)
         for subject, finding in shown.by_urgency()
         if subject in subjects or pool.name in finding.names_of(Kind.POOL)
+        if finding.code != Note.OUTSIDE_POOL  # These Services have a table of their own.
     ]
-    return PoolDetail(pool, tuple(assigned), tuple(findings), snapshot.nodes)
+    return PoolDetail(pool, tuple(assigned), tuple(findings), snapshot.nodes, tuple(outside))
 
 
 def render_pool(detail: PoolDetail) -> list[RenderableType]:
     """Return the summary, the findings and the Services."""
     usage = detail.pool.status
+    assigned = f"{usage.assigned} of {usage.total}"
+    if outside := {one.service for one in detail.outside}:
+        assigned += f", and {count(len(outside), 'Service is', 'Services are')} outside the pool"
     facts = [
         ("Pool", detail.pool.name),
         *(("Addresses", text) for text in detail.ranges),
-        ("Assigned", f"{usage.assigned} of {usage.total}"),
+        ("Assigned", assigned),
         *(
             ("Skips", f"{address}, which {mac} had")
             for address, mac in detail.pool.used_addresses.items()
@@ -101,14 +120,20 @@ def render_pool(detail: PoolDetail) -> list[RenderableType]:
     if messages := _messages(detail):
         table = finding_table((f"  {subject}", finding) for subject, finding in messages)
         output += [Text(), Text("What to look at:"), table]
+    if detail.assigned:
+        output += [Text(), Text("Services:"), _service_table(detail.assigned)]
+    if detail.outside:
+        output += [Text(), Text("Services outside the pool:"), _service_table(detail.outside)]
+        output += [Text(), Text(with_options(_HOW_TO_REASSIGN))]
+    return output
+
+
+def _service_table(entries: Iterable[Assigned]) -> RenderableType:
     rows = [
         (f"  {address}", service, group and group.name, group and master_cell(group))
-        for address, service, group in detail.assigned
+        for address, service, group in entries
     ]
-    if rows:
-        headers = ("  ADDRESS", "SERVICE", "GROUP", "MASTER")
-        output += [Text(), Text("Services:"), compact_table(headers, rows)]
-    return output
+    return compact_table(("  ADDRESS", "SERVICE", "GROUP", "MASTER"), rows)
 
 
 def _describe_matches(pool: CarpPool, nodes: Mapping[str, Node]) -> str:
@@ -159,9 +184,14 @@ def pool_document(detail: PoolDetail) -> Json:
         "assigned": detail.pool.status.assigned,
         "message": detail.state,
         **preference_fields(detail.pool.preferred_nodes),
-        "services": [
-            {"address": address, "name": service, "group": group.name if group else None}
-            for address, service, group in detail.assigned
-        ],
+        "services": _service_documents(detail.assigned),
+        "outside": _service_documents(detail.outside),
         "findings": finding_documents(findings),
     }
+
+
+def _service_documents(entries: Iterable[Assigned]) -> list[Json]:
+    return [
+        {"address": address, "name": service, "group": group.name if group else None}
+        for address, service, group in entries
+    ]

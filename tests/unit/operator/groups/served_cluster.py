@@ -33,7 +33,7 @@ def wait(world, seconds=5):
 
 
 def carp(world, *argv):
-    kinds = (Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.SERVICE)
+    kinds = (Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.POOL, Kind.SERVICE)
     return run(
         FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in world.objects[kind].values())), *argv
     )[:2]
