@@ -112,10 +112,6 @@ def run(
     kubeconfig: str | None,
 ) -> None:
     """Runs the operator until SIGTERM or SIGINT."""
-    from carp_operator.kube.unused_imports import import_kubernetes
-
-    import_kubernetes()
-
     import asyncio
 
     from carp_operator import logs, program

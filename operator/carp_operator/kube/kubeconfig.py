@@ -10,7 +10,6 @@ from kubernetes.client import Configuration
 from kubernetes.config import kube_config
 from kubernetes.config.config_exception import ConfigException
 
-from carp_operator.kube.unused_imports import restore_openid_connect
 from carp_operator.user_yaml import read_yaml
 from carp_protocol.errors import ConfigError, Problem
 
@@ -22,7 +21,6 @@ def load_kubeconfig(paths: str | None, configuration: Configuration) -> None:
 
     ``paths`` is a list as in $KUBECONFIG. Without it, the default location is used.
     """
-    restore_openid_connect()
     paths = paths or kube_config.KUBE_CONFIG_DEFAULT_LOCATION
     warnings: list[Problem] = []
     try:
