@@ -21,7 +21,7 @@ from bench.scale_stubs import first_orders
 from carp_agent import files
 from lab.hosts.namespace import LabError, wait_until
 from lab.hosts.sidecar import MALLOC
-from lab.kube.cluster import AGENT_ACCOUNT, OPERATOR_ACCOUNT, ROOT, rights
+from lab.kube.cluster import AGENT_ACCOUNT, OPERATOR_ACCOUNT, rights
 from lab.kube.control_plane import LOCAL_SERVER, ControlPlane
 from lab.kube.groups import CARP_NODE
 from lab.kube.operator_process import NAMESPACE, Operator
@@ -66,7 +66,8 @@ class ScaleCluster:
         self.order(nodes=size.nodes, has_real_node=has_real_node, public_key=PUBLIC_KEY)
         self.order(on_real_node=list(pods) if has_real_node else [], watches=False, is_setting_up=False, successors=[])
         argv = [sys.executable, "-m", "bench.scale_agents", str(self._folder), LOCAL_SERVER]
-        paths = {"PYTHONPATH": f"{tree}/sidecar:{tree}/operator:{ROOT}/tests"}
+        # The simulated agents depend on the internals of the real one, so each release brings its own.
+        paths = {"PYTHONPATH": f"{tree}/sidecar:{tree}/operator:{tree}/tests"}
         self._agents = self.plane.namespace.start(argv, self._folder / "log", paths)
         wait_until(lambda: self.counts()["reports"] >= size.nodes - 1, LONG_S, "the agents report", 1)
         say("the nodes and the Services exist")

@@ -235,7 +235,8 @@ class RealNode:
 
     def measure_alarms(self, seconds):
         """Count the alarms about a healthy kube-proxy. Then stop kube-proxy, and wait for the true alarms."""
-        argv = [sys.executable, "-P", scale_proxy_lag.__file__, str(self._detour.folder), str(ALARM_NODES - 1)]
+        script = f"{self._cluster.tree}/tests/bench/scale_proxy_lag.py"
+        argv = [sys.executable, "-P", script, str(self._detour.folder), str(ALARM_NODES - 1)]
         log = self._lab.directory / "copies.log"
         copies = self._node.start(argv, log, self._environment)
 

@@ -3,12 +3,11 @@
 import contextlib
 import json
 import math
-import runpy
 import time
 from datetime import datetime
-from types import SimpleNamespace
 
 from carp_agent import files
+from carp_common.documents import detour_view as views
 from carp_common.documents.departure import DEPARTURE_FILE, REPLACED
 from carp_common.documents.egress import Block, Egress
 from chaos.connections.network import ADVERT_INTERFACE, GROUPS, MEMBERS, PORT, TESTED, TWIN, VERSIONS
@@ -33,12 +32,6 @@ class Members:
         self._network = network
         self._sources = sources
         self._hook = hook
-        # The format of the view belongs to the version of the detour.
-        self._views = {
-            name: SimpleNamespace(**runpy.run_path(str(folder / "carp_common/documents/detour_view.py")))
-            for name, folder in sources.items()
-            if self._setup.policy
-        }
         self.sidecars = {name: self._sidecar(name) for name in network.members}
         self.detours = {}
         self.drained = ""
@@ -104,7 +97,7 @@ class Members:
 
     def _start_detour(self, name):
         if former := self.detours.get(name):
-            for file in (DEPARTURE_FILE, self._views[name].STATUS_FILE):
+            for file in (DEPARTURE_FILE, views.STATUS_FILE):
                 (former.folder / file).unlink(missing_ok=True)
         knows_sidecar = "--control-socket" in (self._sources[name] / "carp_detour/__main__.py").read_text()
         flags = [f"--control-socket={self.sidecars[name].socket_path}"] if knows_sidecar else []
@@ -126,20 +119,18 @@ class Members:
     def show_views(self):
         """Write the view of each detour. A round is too short for Kubernetes to notice a dead node."""
         for name, detour in self.detours.items():
-            views = self._views[name]
-            files.replace(str(detour.folder / views.VIEW_FILE), views.encode(self._view(views, name)))
+            files.replace(str(detour.folder / views.VIEW_FILE), views.encode(self._view(name)))
 
-    def _view(self, views, viewer):
+    def _view(self, viewer):
         hosts = tuple(views.Host(name, tuple(map(self._lab[name].address, VERSIONS))) for name in MEMBERS)
         fields = {
-            "frontends": tuple(self._frontend(views, one, version) for one in GROUPS for version in VERSIONS),
+            "frontends": tuple(self._frontend(one, version) for one in GROUPS for version in VERSIONS),
             "addresses": tuple(address for one in GROUPS for address in one.addresses.values()),
+            "reset_after": tuple((address, math.inf) for address in TWIN.addresses.values()),
         }
         if self._setup.is_spread:
             nodes = tuple(name for name in MEMBERS if name != self.drained)
             fields["spread"] = tuple(views.Spread(tuple(one.addresses.values()), nodes) for one in GROUPS)
-        if "reset_after" in views.View._fields:
-            fields["reset_after"] = tuple((address, math.inf) for address in TWIN.addresses.values())
         if self._setup.has_egress:
             fields["egress"] = tuple(self._egress(viewer, one, version) for one in GROUPS for version in VERSIONS)
         return views.View(viewer, hosts, **fields)
@@ -155,7 +146,7 @@ class Members:
             service_ports=(PORT,),
         )
 
-    def _frontend(self, views, of_group, version):
+    def _frontend(self, of_group, version):
         pods = tuple(
             views.Endpoint(views.packed(self._network.pod_address(name, version)), of_group.pod_port, name)
             for name in self._setup.only_pod_on or MEMBERS

@@ -2,9 +2,11 @@
 
 import contextlib
 
-from carp_common.kernel.frames import GROUP_MAC_IPV4
 from chaos.connections.plan import BLINK_S, BOOT_S, FLAP_UP_S, FLAPS, MANY_FLAPS, NO_ROUTES_S, UNPLUGGED_S
 from chaos.sweep.groups import OUTER
+
+GROUP_MAC_IPV4 = bytes.fromhex("01005e000012")
+"""It is not imported, because this module runs with the code of other releases too."""
 
 _START_S = 0.5
 """How long a new sidecar needs to start."""
