@@ -13,8 +13,7 @@ from itertools import pairwise
 from msgspec import inspect
 
 from carp_common.documents.schema import Document, fields_of, unwrap
-
-from .schema import Schema, boolean, integer, items, record, text, time
+from carp_operator.api.schema import Schema, boolean, integer, items, record, text, time
 
 
 def schema_of(kind: type[Document], description: str = "") -> Schema:

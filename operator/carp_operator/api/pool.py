@@ -5,7 +5,7 @@ A pool lists the addresses that LoadBalancer Services may get, and says which Se
 
 import contextlib
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Any, Self
 
@@ -13,10 +13,12 @@ from carp_common.documents.schema import read, salvage
 from carp_common.objects import k8s
 from carp_common.objects.group import GroupSpec
 from carp_common.objects.pool import PoolSpec, PoolStatus
+from carp_common.objects.prefix import NO_PREFIX, PrefixStatus
 from carp_operator.api.errors import parsing
 from carp_operator.api.group import read_addresses
 from carp_operator.api.names import SPREAD_ON, SPREAD_TCP
 from carp_operator.api.selector import Selector
+from carp_operator.api.suffixes import SUFFIXES, read_prefixes
 from carp_protocol.settings.routes import parse_reply_route, parse_subnet
 
 
@@ -36,6 +38,11 @@ class AddressRange:
     def size(self) -> int:
         """The number of addresses."""
         return self.last - self.first + 1
+
+    @property
+    def lacks_prefix(self) -> bool:
+        """Whether this is a range of IPv6 suffixes, such as ``::1000-::10ff``."""
+        return self.version == 6 and self.last < SUFFIXES
 
     def overlap(self, other: Self) -> "AddressRange | None":
         """Return the addresses that are in both ranges, or None if there are none."""
@@ -63,6 +70,10 @@ class CarpPool:
     created: str = ""
     """The creation time in RFC 3339 format. An address in two pools belongs to the older one."""
     ranges: tuple[AddressRange, ...]
+    """The addresses, in which ``prefix`` completes the ``suffix_ranges``."""
+    written_ranges: tuple[AddressRange, ...] = ()
+    """The ranges as the spec has them."""
+    prefix: PrefixStatus = NO_PREFIX
     reversed_ranges: tuple[str, ...] = ()
     """The entries of ``addresses`` that end before they begin, which is often a mistyped digit."""
     auto_assign: bool = True
@@ -82,6 +93,21 @@ class CarpPool:
 
     def __contains__(self, address: IPv4Address | IPv6Address) -> bool:
         return any(address in span for span in self.ranges)
+
+    @property
+    def suffix_ranges(self) -> list[AddressRange]:
+        """The IPv6 ranges that are written without their prefix."""
+        return [span for span in self.written_ranges if span.lacks_prefix]
+
+    def with_prefix(self, prefix: PrefixStatus) -> Self:
+        """Return this pool with its suffixes in the current prefix, or without them if none is."""
+        whole = [span for span in self.written_ranges if not span.lacks_prefix]
+        completed = [
+            AddressRange(6, int(current[span.first]), int(current[span.last]))
+            for current in read_prefixes([prefix.current])
+            for span in self.suffix_ranges
+        ]
+        return replace(self, ranges=_without_overlaps([*whole, *completed]), prefix=prefix)
 
     @property
     def has_selector(self) -> bool:
@@ -132,12 +158,14 @@ def read_pool(body: Mapping[str, Any]) -> CarpPool:
     with parsing(f"CarpPool {k8s.metadata_of(body).name or 'without a name'}"):
         stored = k8s.read_object(k8s.CustomObject, body)
         spec = read(PoolSpec, stored.spec)
-        return CarpPool(
+        ranges = _without_overlaps(map(read_range, spec.addresses))
+        pool = CarpPool(
             name=stored.metadata.name,
             uid=stored.metadata.uid,
             generation=stored.metadata.generation,
             created=stored.metadata.creation_timestamp,
-            ranges=_without_overlaps(map(read_range, spec.addresses)),
+            ranges=ranges,
+            written_ranges=ranges,
             reversed_ranges=tuple(filter(_is_reversed, spec.addresses)),
             auto_assign=spec.auto_assign,
             shares_across_namespaces=spec.share_across_namespaces,
@@ -150,6 +178,7 @@ def read_pool(body: Mapping[str, Any]) -> CarpPool:
             status=salvage(PoolStatus, stored.status),
             stored_status=stored.status,
         )
+        return pool.with_prefix(pool.status.prefix) if pool.suffix_ranges else pool
 
 
 def _without_overlaps(ranges: Iterable[AddressRange]) -> tuple[AddressRange, ...]:

@@ -38,7 +38,8 @@ def _as_number(end: str) -> str:
 _IS_IPV4_RANGE = f"{_IS_RANGE} && !self.contains(':')"
 _RANGE = text(
     "An IPv4 or IPv6 range such as 192.0.2.200-192.0.2.239 or 192.0.2.200-239, a subnet such as "
-    "192.0.2.192/28, or a single address. 192.0.2.200/28 means the whole subnet 192.0.2.192/28.",
+    "192.0.2.192/28, or a single address. 192.0.2.200/28 means the whole subnet 192.0.2.192/28. "
+    "An IPv6 range without a prefix, such as ::1000-::10ff, follows the prefix of the nodes.",
     longest=_MAX_RANGE_TEXT_LENGTH,
     rules=[
         rule(

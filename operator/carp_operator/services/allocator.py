@@ -12,6 +12,7 @@ from carp_operator.api.group import format_time, read_addresses
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
+from carp_operator.api.suffixes import is_suffix
 from carp_operator.services.pools import Address, Pools
 from carp_operator.services.requests import AddressProblem, reassign_hint
 from carp_operator.services.sharing import (
@@ -209,6 +210,12 @@ class AddressAllocator:
             return AddressProblem(
                 ServiceReason.ADDRESS_TAKEN,
                 f"{address} is the address of the control plane; ask for another address",
+            )
+        if is_suffix(address):  # ``renumbering`` has completed all others.
+            return AddressProblem(
+                ServiceReason.NOT_IN_POOL,
+                f"no CarpPool has both the suffix {address} and a prefix; add a range such as "
+                "::1000-::10ff to its pool, or read status.prefix of that pool",
             )
         if self.pools.owner(address) is None:
             return AddressProblem(

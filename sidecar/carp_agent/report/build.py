@@ -331,5 +331,9 @@ def _interface(
     name = entry["name"]
     vhids = tuple(user["vhid"] for user in vhids_in_use.get(name, ()))
     return InterfaceReport(
-        name, _INTERFACE_STATES[entry["state"]], tuple(entry["addresses"]), vhids
+        name=name,
+        state=_INTERFACE_STATES[entry["state"]],
+        addresses=tuple(entry["addresses"]),
+        vhids_in_use=vhids,
+        deprecated_prefixes=tuple(entry.get("deprecated_prefixes", ())),
     )

@@ -44,7 +44,11 @@ def egress_entries(services: Mapping[str, Service], slices: Iterable[Slice]) -> 
             nodes[endpoint_slice.service].update(endpoint_slice.selected_on)
     ports = _ports_by_address(services.values())
     for _, name, grant in granted:
+        # A further address of a family is one in a former IPv6 prefix.
+        newest = {Family.of(packed): packed for packed, _ in reversed(services[name].assigned)}
         for packed, address in services[name].assigned:
+            if packed not in newest.values():
+                continue
             yield Egress(
                 service=name,
                 address=address,
@@ -54,11 +58,10 @@ def egress_entries(services: Mapping[str, Service], slices: Iterable[Slice]) -> 
                 destinations=_in_family(packed, grant.destinations or _EVERYWHERE),
                 service_ports=tuple(sorted(ports[packed])),
             )
-        families = {Family.of(packed) for packed, _ in services[name].assigned}
         for address in NO_ADDRESS:
             packed = ip_address(address).packed
             destinations = _in_family(packed, grant.destinations or _EVERYWHERE)
-            if Family.of(packed) not in families and pods[name] and destinations:
+            if Family.of(packed) not in newest and pods[name] and destinations:
                 yield Egress(name, address, (), _in_family(packed, pods[name]), (), destinations)
 
 

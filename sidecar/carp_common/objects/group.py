@@ -22,10 +22,10 @@ from carp_common.documents.schema import (
     at_most,
     between,
 )
+from carp_common.objects import k8s
+from carp_common.objects.group_report import MAX_OUTAGES, FitnessName, InterfaceMac, Since
+from carp_common.objects.prefix import NO_PREFIX, PrefixStatus
 from carp_protocol.fitness import Fitness
-
-from . import k8s
-from .group_report import MAX_OUTAGES, FitnessName, InterfaceMac, Since
 
 MAX_LISTED_MEMBERS = 64
 """How many members the status lists. Further members are only counted, so that a large group stays
@@ -74,6 +74,11 @@ class Network(Document):
     routes: tuple[str, ...] = ()
 
 
+class InterfaceChoice(Document):
+    name: str | None = None
+    pattern: str | None = None
+
+
 class GroupSpec(Document):
     """The spec of a CarpGroup with today's field names, or ``spec.group`` of a CarpPool.
 
@@ -82,6 +87,7 @@ class GroupSpec(Document):
 
     addresses: tuple[str, ...] = ()
     vhid: int | None = None
+    interface: InterfaceChoice = InterfaceChoice()
     advertisement_interval: str = ""
     authentication: Authentication = Authentication()
     mac_address: str = ""
@@ -224,6 +230,7 @@ class GroupStatus(k8s.Status):
     interval: Annotated[str, ONLY_FOR_BACKUPS] = ""
     addresses: Annotated[tuple[Address, ...], at_most(32)] = ()
     """The addresses that are in effect, which are those of the last accepted version."""
+    prefix: PrefixStatus = NO_PREFIX
     master: Master | None = None
     successor: str = ""
     """The member that would take over if the master failed now."""

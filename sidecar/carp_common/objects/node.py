@@ -14,9 +14,8 @@ from carp_common.documents.schema import (
     at_most,
     between,
 )
-
-from .detour_report import NO_DETOUR, DetourReport
-from .group_report import GroupName, GroupReport
+from carp_common.objects.detour_report import NO_DETOUR, DetourReport
+from carp_common.objects.group_report import GroupName, GroupReport
 
 if TYPE_CHECKING:
     from carp_common.documents.group_entry import GroupEntry
@@ -148,6 +147,8 @@ class InterfaceReport(Document):
     """The node's own addresses on the interface."""
     vhids_in_use: Annotated[tuple[_Vhid, ...], at_most(255)] = ()
     """The VHIDs that foreign VRRP routers and CARP groups advertise on the interface."""
+    deprecated_prefixes: Annotated[tuple[Address, ...], at_most(64)] = ()
+    """The IPv6 subnets in which all addresses of the node are deprecated."""
 
 
 class HostPort(Document):

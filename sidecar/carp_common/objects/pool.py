@@ -4,8 +4,8 @@ from typing import Annotated
 
 from carp_common.documents.json_types import Json
 from carp_common.documents.schema import ATOMIC, KEEP_EMPTY, Document, about, at_most, between
-
-from . import k8s
+from carp_common.objects import k8s
+from carp_common.objects.prefix import NO_PREFIX, PrefixStatus
 
 MAX_USED_ADDRESSES = 256
 
@@ -49,6 +49,7 @@ class PoolStatus(k8s.Status):
     """The Services that keep an address which was removed from the pool. At most 32 are listed."""
     outside_count: Annotated[int, between(0, 2**31 - 1), KEEP_EMPTY] = 0
     """The number of Services that keep an address which was removed from the pool."""
+    prefix: PrefixStatus = NO_PREFIX
     used_addresses: Annotated[tuple[UsedAddress, ...], at_most(MAX_USED_ADDRESSES), ATOMIC] = ()
     """The addresses at which another machine has answered. A Service gets one only if it asks for
     it. Remove an item to return its address to the pool."""

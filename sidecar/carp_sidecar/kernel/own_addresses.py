@@ -97,3 +97,13 @@ def advert_source(
         )
     )
     return usable[0].address
+
+
+def deprecated_prefixes(snapshot: Links, link: Link) -> list[str]:
+    """Return the IPv6 subnets of an interface in which it has only deprecated addresses."""
+    deprecated: dict[str, bool] = {}
+    for entry in snapshot.host_addresses(link.index):
+        if entry.family == 6 and not entry.is_single:
+            subnet = str(_parse_subnet((entry.address, entry.prefix)).network)
+            deprecated[subnet] = deprecated.get(subnet, True) and entry.is_deprecated
+    return sorted(filter(deprecated.__getitem__, deprecated))

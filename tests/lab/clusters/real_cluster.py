@@ -85,7 +85,7 @@ class RealCluster:
         self._stack.callback(self.plane.close)
         self.api = self.plane.api
         self.lab = self._stack.enter_context(Lab())
-        lan = self.lab.segment("lan")
+        lan = self.lan = self.lab.segment("lan")
         self.nodes = {
             node.name: node for node in (Node(self.lab, lan, self.plane, images, self.network) for _ in range(count))
         }

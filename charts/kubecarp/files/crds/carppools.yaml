@@ -71,7 +71,8 @@ spec:
                   type: string
                   maxLength: 84
                   description: An IPv4 or IPv6 range such as 192.0.2.200-192.0.2.239 or 192.0.2.200-239, a subnet such as
-                    192.0.2.192/28, or a single address. 192.0.2.200/28 means the whole subnet 192.0.2.192/28.
+                    192.0.2.192/28, or a single address. 192.0.2.200/28 means the whole subnet 192.0.2.192/28. An IPv6 range
+                    without a prefix, such as ::1000-::10ff, follows the prefix of the nodes.
                   x-kubernetes-validations:
                   - rule: isIP(self) || isCIDR(self) || (self.split('-').size() == 2 && isIP(self.split('-')[0].trim()) &&
                       isIP(self.split('-')[1].trim())) || (self.split('-').size() == 2 && isIP(self.split('-')[0].trim())
@@ -643,6 +644,36 @@ spec:
                 minimum: 0
                 maximum: 2147483647
                 description: The number of Services that keep an address which was removed from the pool.
+              prefix:
+                type: object
+                description: The IPv6 prefix of the nodes, which completes the addresses that are written without one.
+                properties:
+                  current:
+                    type: string
+                    maxLength: 64
+                    description: The prefix that is used. Absent until the nodes have had one.
+                  former:
+                    type: array
+                    maxItems: 8
+                    description: The prefixes that were used before. Their addresses answer as long as a node has them.
+                    x-kubernetes-list-type: atomic
+                    items:
+                      type: string
+                      maxLength: 64
+                      description: An IPv6 prefix, such as 2001:db8:1::/64.
+                  known:
+                    type: array
+                    maxItems: 8
+                    description: The prefixes that the nodes have, the newest first.
+                    x-kubernetes-list-type: atomic
+                    items:
+                      type: string
+                      maxLength: 64
+                      description: An IPv6 prefix, such as 2001:db8:1::/64.
+                  message:
+                    type: string
+                    maxLength: 1024
+                    description: Why this prefix is used, or why there is none.
               usedAddresses:
                 type: array
                 maxItems: 256

@@ -49,6 +49,14 @@ def refuse_invalid(group: CarpGroup) -> Refusal | None:
         )
     if group.problems:
         return Refusal(Reason.INVALID, "; ".join(group.problems))
+    if group.suffixes and group.mode is Mode.COMPATIBLE:
+        message = (
+            f"{group.suffixes[0]} has no prefix, but in Compatible mode all members have to change "
+            "their addresses at the same moment; write the whole address, or use the mode Strict"
+        )
+        return Refusal(Reason.INVALID, message)
+    if group.suffixes and group.addresses == group.suffixes:
+        return Refusal(Reason.NO_PREFIX, group.prefix.message)
     return None
 
 

@@ -36,6 +36,13 @@ def spec_warnings(
         yield from _check_priorities(group, nodes)
         if prefers_no_node(group, nodes.values()):
             yield NO_PREFERRED_NODE
+    if (
+        group.suffixes
+        and group.whole_addresses
+        and group.prefix.message
+        and not group.prefix.current
+    ):
+        yield f"{group.suffixes[0]} waits, because {group.prefix.message}"
     yield from _check_hosts(group)
     if caveat := draining_caveat(group.config):
         yield f"`drainFor` {caveat.message}; {caveat.advice}"

@@ -74,6 +74,7 @@ def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) 
         vhid=running["vhid"] if running else before.vhid,
         advertisement_interval=running.get("advertisementInterval", ""),
         addresses=addresses,
+        prefix=group.prefix,
         master=Master(master, report.since, report.interface) if report else None,
         successor=best,
         transitions=before.transitions + has_new_master,

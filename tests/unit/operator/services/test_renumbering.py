@@ -1,0 +1,183 @@
+"""IPv6 addresses that are written without a prefix follow that of the nodes, and IPv4 is never disturbed."""
+
+import pytest
+
+from carp_operator.controller.cache import Kind
+from lab.fakes.service_world import ServiceWorld
+
+A, B, C, ULA = "2001:db8:a::", "2001:db8:b::", "2001:db8:1::", "fd77::"
+WEB = "10.77.0.108"
+"""The address that the name "web" leads to. Its suffix is ::1041."""
+DUAL = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "RequireDualStack"}
+IPV6 = {"ipFamilies": ["IPv6"], "ipFamilyPolicy": "SingleStack"}
+
+
+def advertise(world, *preferred, deprecated=(), to="abc"):
+    for name in to:
+        world.agents[name].use_prefixes(*preferred, deprecated=deprecated)
+    world.settle()
+    world.rest()
+
+
+def prefix_of(world, kind=Kind.POOL, name="lan"):
+    return world.objects[kind][name]["status"]["prefix"]
+
+
+@pytest.fixture
+def world():
+    made = ServiceWorld()
+    advertise(made, A, ULA)
+    made.pool("lan", "10.77.0.100-10.77.0.119", "::1000-::10ff")
+    made.service("web", **DUAL)
+    made.service("fixed", annotations={"kubecarp.io/addresses": "::1053"}, **IPV6)
+    made.apply_group("dns", "::53", "10.77.0.53")
+    made.rest()
+    return made
+
+
+def test_a_global_prefix_is_used_and_the_status_says_why_a_unique_local_one_is_not(world):
+    assert world.addresses("web") == [WEB, f"{A}1041"]
+    assert world.addresses("fixed") == [f"{A}1053"]
+    assert world.status("dns")["addresses"] == ["10.77.0.53", f"{A}53"]
+    assert prefix_of(world) == prefix_of(world, Kind.GROUP, "dns")
+    assert prefix_of(world)["message"] == f"{A}/64 is used, which 3 of 3 nodes prefer; {ULA}/64 is not global"
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("new, is_deprecated", [(B, True), (B, False), (C, False)])
+def test_each_address_keeps_its_suffix_and_the_old_one_answers_while_its_prefix_is_valid(
+    world, new, is_deprecated, restarts
+):
+    ipv4_group = next(name for name, addresses in world.groups().items() if WEB in addresses)
+    before = world.entries(ipv4_group), world.status("dns")["master"]
+    advertise(world, new, ULA, *[A] * (not is_deprecated), deprecated=[A] * is_deprecated)
+    if restarts:
+        world.begin()
+        world.rest()
+    assert world.addresses("web") == [WEB, f"{new}1041", f"{A}1041"]
+    assert world.addresses("fixed") == [f"{new}1053", f"{A}1053"]
+    assert world.said("web")[0] == world.said("fixed")[0] == "Assigned"
+    for suffix in ("1041", "1053", "53"):
+        assert world.serving(new + suffix) == world.serving(A + suffix) == list("abc")
+    advertise(world, new, ULA)
+    assert world.addresses("web") == [WEB, f"{new}1041"]
+    assert world.status("dns")["addresses"] == ["10.77.0.53", f"{new}53"]
+    assert not any(world.serving(A + suffix) for suffix in ("1041", "1053", "53"))
+    assert (world.entries(ipv4_group), world.status("dns")["master"]) == before
+    assert world.objects[Kind.POOL]["lan"]["status"]["outsideCount"] == 0
+
+
+def test_a_prefix_that_is_replaced_at_once_is_followed(world):
+    advertise(world, B)
+    assert (world.addresses("web"), world.addresses("fixed")) == ([WEB, f"{B}1041"], [f"{B}1053"])
+    assert world.serving(f"{B}53") == list("abc")
+
+
+def test_a_prefix_that_returns_is_followed_back(world):
+    advertise(world, B, deprecated=[A])
+    advertise(world, A, deprecated=[B])
+    assert world.addresses("web") == [WEB, f"{A}1041", f"{B}1041"]
+
+
+def test_nodes_that_disagree_are_outvoted(world):
+    advertise(world, B, deprecated=[A], to="a")
+    assert world.addresses("fixed") == [f"{A}1053"]
+    assert f"only 1 of 3 nodes prefer {B}/64" in prefix_of(world)["message"]
+    advertise(world, B, deprecated=[A], to="b")
+    assert world.addresses("fixed") == [f"{B}1053", f"{A}1053"]
+    assert world.serving(f"{B}1053") == list("ab")
+    assert world.serving("10.77.0.53") == list("abc")
+
+
+@pytest.mark.parametrize("left", [[], [ULA]])
+def test_the_addresses_stay_while_the_provider_is_away_and_follow_when_it_is_back(world, left):
+    advertise(world, *left)
+    assert world.addresses("web") == [WEB, f"{A}1041"]
+    assert world.status("dns")["addresses"] == ["10.77.0.53", f"{A}53"]
+    assert prefix_of(world)["message"].startswith(f"{A}/64 stays")
+    world.service("new")
+    world.rest()
+    assert world.serving(*world.addresses("new")) == list("abc")
+    advertise(world, B, *left)
+    assert world.addresses("web") == [WEB, f"{B}1041"]
+
+
+def test_a_new_service_does_not_take_the_suffix_of_one_that_moves(world):
+    world.service("aaa", **IPV6)
+    advertise(world, B, deprecated=[A])
+    assert (world.addresses("web")[1], world.addresses("aaa")) == (f"{B}1041", [f"{B}1094"])
+
+
+def test_services_that_share_an_address_move_together(world):
+    for name, port in (("one", 1), ("two", 2)):
+        world.service(name, annotations={"kubecarp.io/share": "key"}, ports=[{"port": port}], **IPV6)
+    world.rest()
+    advertise(world, B, deprecated=[A])
+    assert world.addresses("one") == world.addresses("two") == [f"{B}1060", f"{A}1060"]
+
+
+def test_reassign_drops_the_former_address(world):
+    advertise(world, B, A)
+    world.reassign("web")
+    world.rest()
+    assert world.addresses("web") == [WEB, f"{B}1041"]
+
+
+def test_a_pool_with_a_whole_range_can_begin_to_follow_and_does_not_before(world):
+    world.pool("other", f"{A}2000-{A}20ff", autoAssign=False)
+    world.service("kept", annotations={"kubecarp.io/pool": "other"}, **IPV6)
+    world.rest()
+    advertise(world, B, deprecated=[A])
+    assert world.addresses("kept") == [f"{A}201c"]
+    world.pool("other", "::2000-::20ff", autoAssign=False)
+    world.rest()
+    assert world.addresses("kept")[0] == f"{B}201c"
+
+
+def test_a_backup_that_is_restored_in_another_prefix_keeps_the_suffixes(world):
+    world.service("late", annotations={"kubecarp.io/addresses": "::1077"}, **IPV6)
+    world.rest()
+    world.service("late", **IPV6)
+    world.rest()
+    restored = ServiceWorld()
+    advertise(restored, B)
+    for kind, body in world.backup(Kind.POOL, Kind.GROUP, Kind.SERVICE):
+        restored.restore(kind, body)
+    restored.rest()
+    assert (restored.addresses("late"), restored.addresses("web")) == ([f"{B}1077"], [WEB, f"{B}1041"])
+    assert restored.status("dns")["addresses"] == ["10.77.0.53", f"{B}53"]
+
+
+def test_whoever_waits_for_a_first_prefix_is_told_and_ipv4_runs_meanwhile():
+    world = ServiceWorld()
+    advertise(world)
+    world.pool("lan", "10.77.0.100-10.77.0.119", "::1000-::10ff")
+    world.pool("only", "::2000-::20ff", autoAssign=False)
+    world.service("web", ipFamilies=["IPv4", "IPv6"], ipFamilyPolicy="PreferDualStack")
+    world.service("fixed", annotations={"kubecarp.io/addresses": "::1053"}, **IPV6)
+    world.apply_group("dns", "::53", "10.77.0.53")
+    world.apply_group("six", "::54")
+    world.rest()
+    assert (world.addresses("web"), world.status("dns")["addresses"]) == ([WEB], ["10.77.0.53"])
+    assert world.condition("six", "Accepted")[1] == "NoPrefix"
+    assert "::53 waits, because no IPv6 prefix" in str(world.status("dns")["conditions"])
+    assert "the suffix ::1053" in world.said("fixed")[1]
+    for pool in world.objects[Kind.POOL].values():
+        assert "accept_ra=2" in pool["status"]["conditions"][0]["message"]
+    advertise(world, ULA)
+    assert (world.addresses("web"), world.addresses("fixed")) == ([WEB, f"{ULA}10d5"], [f"{ULA}1053"])
+    assert world.serving(f"{ULA}54") == list("abc")
+
+
+def test_the_prefix_of_another_network_of_the_nodes_does_not_count(world):
+    for number, agent in enumerate(world.agents.values(), 1):
+        agent.interfaces.append({"name": "eth1", "state": "Up", "addresses": [f"{C}{number}/64"]})
+    world.apply_group("storage", "::55", interface={"name": "eth1"})
+    advertise(world, A)
+    assert (prefix_of(world)["current"], world.status("storage")["addresses"]) == (f"{A}/64", [f"{C}55"])
+
+
+def test_a_compatible_group_is_refused_a_suffix(world):
+    world.apply_group("bsd", "::56", authentication={"mode": "Compatible"})
+    world.settle()
+    assert "write the whole address" in world.condition("bsd", "Accepted")[2]
