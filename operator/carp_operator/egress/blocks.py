@@ -68,12 +68,12 @@ class BlockOwners:
         self,
         addresses: Sequence[Hashable],
         blocks: Sequence[Block],
-        wanted: int,
+        desired: int,
         empty: Container[int],
     ) -> list[Block]:
         """Grow or shrink one node's blocks of source ports to its need. Returns them, oldest first.
 
-        The node asks for ``wanted`` ports, which it gets from its largest blocks. The blocks that
+        The node asks for ``desired`` ports, which it gets from its largest blocks. The blocks that
         it does not need are marked as draining. A draining block is released when the node reports
         that no connection uses it, which means that its first port is in ``empty``.
         """
@@ -83,7 +83,7 @@ class BlockOwners:
         free = (Block(node, *ports) for ports in LAYOUT[:-_RESERVED])
         for block in _largest_first((*self._shared(addresses, node), *free)):
             sizes = [one.size for one in kept]
-            if sum(sizes) >= wanted and block.size <= max(sizes):
+            if sum(sizes) >= desired and block.size <= max(sizes):
                 break
             # A block that is still reported as empty would be taken away again at once.
             if block.first not in had and block.first not in empty and self.claim(addresses, block):
@@ -91,9 +91,9 @@ class BlockOwners:
                 kept.append(block)
         draining = set()
         for block in _largest_first(kept):
-            if wanted <= 0:
+            if desired <= 0:
                 draining.add(block)
-            wanted -= block.size
+            desired -= block.size
         return [block._replace(is_draining=block in draining) for block in kept]
 
     def _shared(self, addresses: Iterable[Hashable], node: str) -> list[Block]:

@@ -103,7 +103,7 @@ class Rollout:
         """Whether the API server has last reported that the CarpNode does not exist."""
         return self._stop_at < math.inf
 
-    def wanted(self, now: float) -> Version | None:
+    def desired(self, now: float) -> Version | None:
         """Return the version that should run, or None if the sidecar should keep what it has."""
         if self.node:
             return self.node.version
@@ -116,7 +116,7 @@ class Rollout:
 
         ``started`` is the start time of the sidecar, and is empty if it is not running.
         """
-        desired = self.wanted(now)
+        desired = self.desired(now)
         if desired is None:
             return False
         target = (desired, started)

@@ -45,7 +45,7 @@ def test_a_spec_is_applied_once_for_each_version_and_each_start_of_the_sidecar(p
 def test_nothing_is_applied_before_the_api_server_responds() -> None:
     programme = Rollout(30.0)
     assert not programme.begin(STARTED, 1000.0)
-    assert programme.wanted(1000.0) is None
+    assert programme.desired(1000.0) is None
 
 
 def test_a_failure_is_tried_again_with_growing_waits(programme: Rollout) -> None:
