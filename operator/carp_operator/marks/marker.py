@@ -110,7 +110,7 @@ class _Marker:
                 quorum = self._watch.quorum()
                 now_s = time.monotonic()
                 self._metrics.marking.set(quorum is not None)
-                for host, decision in self._silences.judge(quorum, now_s, time.time()).items():
+                for host, decision in self._silences.evaluate(quorum, now_s, time.time()).items():
                     if host not in self._active_hosts:
                         self._active_hosts.add(host)
                         tasks.create_task(self._mark_host(decision))
@@ -119,7 +119,7 @@ class _Marker:
                         await self._changed.wait()
 
     def _is_still_silent(self, host: str) -> bool:
-        return host in self._silences.judge(self._watch.quorum(), time.monotonic(), time.time())
+        return host in self._silences.evaluate(self._watch.quorum(), time.monotonic(), time.time())
 
     async def _mark_host(self, decision: MarkDecision) -> None:
         """Make one attempt. ``run`` starts another while the decision holds, for up to a minute."""

@@ -76,13 +76,13 @@ def _is_elsewhere(
     return endpoint.pod_uid not in pods_here
 
 
-def pods_marked_event(verdict: MarkDecision, node_uid: str, marked: int, needed: int) -> Event:
+def pods_marked_event(decision: MarkDecision, node_uid: str, marked: int, needed: int) -> Event:
     """Build the Event that says how many pods of a host were marked and how many stay ready.
 
     Operator replicas that mark at the same time produce the same text, and so a single Event.
     """
     note = (
-        f"{marked} of the pods of {verdict.host} {'is' if marked == 1 else 'are'} set to not "
+        f"{marked} of the pods of {decision.host} {'is' if marked == 1 else 'are'} set to not "
         "ready, because most nodes find it silent"
     )
     if needed:
@@ -93,12 +93,12 @@ def pods_marked_event(verdict: MarkDecision, node_uid: str, marked: int, needed:
     reason = EventReason.PODS_MARKED
     return Event(
         kind="Node",
-        group=verdict.host,
+        group=decision.host,
         uid=node_uid,
         reason=reason,
         action="Mark",
         note=note,
-        when=verdict.since,
+        when=decision.since,
         warning=True,
     )
 

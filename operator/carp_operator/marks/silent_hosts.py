@@ -126,8 +126,8 @@ def votes_of(node: CarpNode) -> dict[Vote, bool | None] | None:
 class SilenceTracker:
     """Decides whose pods to mark as not ready, from the nodes' reports of hosts that miss pings.
 
-    Call ``judge`` whenever those reports (the votes) change, and when the delay from ``wait_s`` has
-    passed. In all methods, ``now_s`` is a monotonic time and ``unix_s`` is the wall-clock time.
+    Call ``evaluate`` whenever those reports (the votes) change, and when the delay from ``wait_s``
+    has passed. In all methods, ``now_s`` is a monotonic time and ``unix_s`` is the wall-clock time.
     """
 
     def __init__(self) -> None:
@@ -139,63 +139,65 @@ class SilenceTracker:
         self._recovered_s: dict[str, float] = {}
         """For each host whose pods were marked, when they can be expected to be ready again."""
 
-    def judge(self, jury: Quorum | None, now_s: float, unix_s: float) -> dict[str, MarkDecision]:
+    def evaluate(
+        self, quorum: Quorum | None, now_s: float, unix_s: float
+    ) -> dict[str, MarkDecision]:
         """Return the hosts whose pods should be marked as not ready now, each with its decision.
 
-        A decision is returned again by each call until it is passed to ``close``. ``jury`` has the
-        nodes' current reports of hosts that miss pings. Pass None while those reports do not
+        A decision is returned again by each call until it is passed to ``close``. ``quorum`` has
+        the nodes' current reports of hosts that miss pings. Pass None while those reports do not
         arrive.
         """
-        if jury is None:
+        if quorum is None:
             self._resume_s = None
             return {}
-        current_votes = _all_votes(jury)
+        current_votes = _all_votes(quorum)
         if not self._has_started:
             self._used_votes = current_votes
         if self._resume_s is None:
             self._resume_s = now_s + _RESUME_S if self._has_started else -math.inf
         self._has_started = True
         self._forget(current_votes, unix_s)
-        self._update_recoveries(jury, now_s)
-        dead = self._hosts_to_mark(jury, unix_s) if now_s >= self._resume_s else {}
+        self._update_recoveries(quorum, now_s)
+        dead = self._hosts_to_mark(quorum, unix_s) if now_s >= self._resume_s else {}
         decisions = {host: MarkDecision(host, votes) for host, votes in dead.items()}
         self._recovered_s |= dict.fromkeys(decisions, math.inf)
         return decisions
 
-    def living_hosts(self, jury: Quorum, now_s: float) -> set[str]:
+    def living_hosts(self, quorum: Quorum, now_s: float) -> set[str]:
         """Return the hosts whose pods can serve the clients of the pods that are to be marked.
 
-        ``jury`` has the nodes' current reports of hosts that miss pings. Hosts whose own pods were
-        recently marked are left out. EndpointSlices reflect a mark late, and not at all while no
-        controller manager is the leader, so they may still list those pods. If we counted them, a
-        second false alarm would take away the last pods of a Service.
+        ``quorum`` has the nodes' current reports of hosts that miss pings. Hosts whose own pods
+        were recently marked are left out. EndpointSlices reflect a mark late, and not at all while
+        no controller manager is the leader, so they may still list those pods. If we counted them,
+        a second false alarm would take away the last pods of a Service.
         """
         recovering = {
             host for host, recovered_s in self._recovered_s.items() if recovered_s > now_s
         }
-        return jury.living_hosts() - recovering
+        return quorum.living_hosts() - recovering
 
     def wait_s(self, now_s: float) -> float | None:
-        """Return the seconds until ``judge`` may mark pods again, or None if it is not paused.
+        """Return the seconds until ``evaluate`` may mark pods again, or None if it is not paused.
 
         Marking pauses briefly after an interruption of the nodes' reports, which may be stale.
         """
         return self._resume_s - now_s if self._resume_s and self._resume_s > now_s else None
 
-    def settled_pods(self, verdict: MarkDecision) -> set[str]:
-        """Return the UIDs of the pods that are already dealt with for the decision ``verdict``.
+    def settled_pods(self, decision: MarkDecision) -> set[str]:
+        """Return the UIDs of the pods that are already dealt with for the decision ``decision``.
 
         Marking a host's pods may take several attempts. The caller adds each pod that needs no
         further write to the returned set.
         """
         for earlier, pods in self._settled_pods.items():
-            if earlier.votes & verdict.votes:
+            if earlier.votes & decision.votes:
                 return pods
-        return self._settled_pods.setdefault(verdict, set())
+        return self._settled_pods.setdefault(decision, set())
 
-    def close(self, verdict: MarkDecision) -> None:
+    def close(self, decision: MarkDecision) -> None:
         """Record that a host's pods are marked, so that the same reports cause no second mark."""
-        self._used_votes |= verdict.votes
+        self._used_votes |= decision.votes
 
     def _forget(self, current_votes: set[Vote], unix_s: float) -> None:
         """Forget the reports of silent hosts (votes) that are both withdrawn and too old to count.

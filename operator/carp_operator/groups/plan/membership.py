@@ -89,7 +89,7 @@ class Membership:
             "or set interface and network if it belongs to another network"
         )
 
-    def judge(self, group: CarpGroup, world: World, names: Iterable[str]) -> bool:
+    def evaluate(self, group: CarpGroup, world: World, names: Iterable[str]) -> bool:
         """Evaluate these nodes again, and return whether the result can affect the group.
 
         The group is affected if one of the nodes is or was eligible, or is now ineligible for
@@ -123,7 +123,7 @@ def _count(number: int) -> str:
 def select_members(group: CarpGroup, world: World) -> Membership:
     """Evaluate all nodes of the cluster for one group."""
     membership = Membership()
-    membership.judge(group, world, world.nodes)
+    membership.evaluate(group, world, world.nodes)
     return membership
 
 

@@ -132,12 +132,12 @@ def test_a_single_node_can_be_evaluated_again() -> None:
     one = group("web", nodeSelector={"matchLabels": {"zone": "x"}})
     here = seen(one, (node("a", labels={"zone": "x"}), carp_node("a", ETH0)), (node("b"), carp_node("b", ETH0)))
     membership = select_members(one, here)
-    assert not membership.judge(one, here, ["b"]), "nothing of the group is different"
+    assert not membership.evaluate(one, here, ["b"]), "nothing of the group is different"
     here.nodes["b"] = node("b", labels={"zone": "x"})
-    assert membership.judge(one, here, ["b"])
+    assert membership.evaluate(one, here, ["b"])
     assert membership == select_members(one, here)
     del here.nodes["a"]
-    assert membership.judge(one, here, ["a"])
+    assert membership.evaluate(one, here, ["a"])
     assert membership == select_members(one, here)
 
 
@@ -151,6 +151,6 @@ def test_a_refusal_names_only_the_first_subnets_of_the_nodes(count, end):
 def test_a_node_outside_the_subnet_affects_the_group_only_if_its_subnets_change():
     here = seen(group(), (node("a"), carp_node("a", interface("eth0", "192.0.2.1/24"))))
     membership = select_members(group(), here)
-    assert not membership.judge(group(), here, ["a"])
+    assert not membership.evaluate(group(), here, ["a"])
     here.carp_nodes["a"] = carp_node("a", interface("eth0", "198.51.100.1/24"))
-    assert membership.judge(group(), here, ["a"])
+    assert membership.evaluate(group(), here, ["a"])

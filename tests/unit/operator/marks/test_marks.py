@@ -30,7 +30,7 @@ class Cluster:
 
     def restart(self):
         self.silences = SilenceTracker()
-        self.judge()
+        self.evaluate()
 
     def report(self, voters, hosts="", state="Dead", since_s=None):
         since = format_time(EPOCH_S + (self.now_s if since_s is None else since_s), "milliseconds")
@@ -39,15 +39,15 @@ class Cluster:
             self.votes[voter] = votes_of(read_carp_node({"metadata": {"name": voter}, "status": {"detour": detour}}))
 
     def judge(self):
-        return self.silences.judge(Quorum(self.ready, self.votes), self.now_s, EPOCH_S + self.now_s)
+        return self.silences.evaluate(Quorum(self.ready, self.votes), self.now_s, EPOCH_S + self.now_s)
 
     def living(self):
         return "".join(sorted(self.silences.living_hosts(Quorum(self.ready, self.votes), self.now_s)))
 
     def marked_after(self, seconds):
-        self.judge()
+        self.evaluate()
         self.now_s += seconds
-        decisions = self.judge()
+        decisions = self.evaluate()
         for decision in decisions.values():
             self.silences.close(decision)
         return "".join(sorted(decisions))
@@ -123,7 +123,7 @@ def test_old_reports_mark_nothing():
 def test_after_a_broken_watch_the_nodes_get_a_second_to_withdraw_their_votes():
     cluster = Cluster("abc")
     cluster.report("ab", "c")
-    assert cluster.silences.judge(None, cluster.now_s + 1, EPOCH_S) == {}
+    assert cluster.silences.evaluate(None, cluster.now_s + 1, EPOCH_S) == {}
     cluster.now_s += 10
     assert cluster.marked_after(0.75) == ""
     assert cluster.silences.wait_s(cluster.now_s) == 0.25
@@ -185,16 +185,16 @@ def test_settled_pods_are_remembered_until_the_silence_ends():
     cluster = Cluster("abcd")
 
     def settled():
-        cluster.judge()
+        cluster.evaluate()
         cluster.now_s += 1
-        return cluster.silences.settled_pods(cluster.judge()["d"])
+        return cluster.silences.settled_pods(cluster.evaluate()["d"])
 
     cluster.report("ab", "d")
     settled().add("web")
     cluster.report("c", "d")
     assert settled() == {"web"}
     cluster.report("abc")
-    cluster.judge()
+    cluster.evaluate()
     cluster.report("ab", "d", since_s=0)
     assert settled() == {"web"}
     cluster.report("abc", "d")
