@@ -18,7 +18,7 @@ from carp_common.status.severity import Severity
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.api.service import Service
 from carp_operator.cli.checks.results import CheckResult
-from carp_operator.cli.checks.share_checks import TIMEOUT_S, Trial, try_shares
+from carp_operator.cli.checks.share_checks import TIMEOUT_S, ConnectResults, try_shares
 from carp_operator.cli.model.snapshot import GroupSnapshot, Snapshot
 from carp_operator.cli.text import listed
 from carp_operator.groups.doubts import unheard_members
@@ -66,24 +66,24 @@ def check_services(
         ThreadPoolExecutor(_PARALLEL_CONNECTIONS) as connections,
         ThreadPoolExecutor(_PARALLEL_CONNECTIONS) as threads,
     ):
-        trials = list(threads.map(lambda target: _connect_to(target, connections), targets))
-    answered = sum(not any(trial.errors) for trial in trials)
+        results = list(threads.map(lambda target: _connect_to(target, connections), targets))
+    answered = sum(not any(result.errors) for result in results)
     # A refused connection was answered by the node, so the node is reachable.
-    has_way = any(error in (0, errno.ECONNREFUSED) for trial in trials for error in trial.errors)
+    has_way = any(error in (0, errno.ECONNREFUSED) for result in results for error in result.errors)
     findings = []
-    for target, trial in zip(targets, trials, strict=True):
-        if all(trial.errors):
-            error = trial.errors[0]
-            result = "refuses connections" if error == errno.ECONNREFUSED else "does not answer"
+    for target, result in zip(targets, results, strict=True):
+        if all(result.errors):
+            error = result.errors[0]
+            symptom = "refuses connections" if error == errno.ECONNREFUSED else "does not answer"
             cause = _known_cause(target, snapshot, explained) or (
                 _likely_causes(target, error, policies_of, has_way=has_way)
                 + _spread_hint(target, error, policies_of)
             )
-            message = f"{target} {result} from this computer; {cause}"
+            message = f"{target} {symptom} from this computer; {cause}"
             findings.append(CheckResult(Severity.INFO, target.service.key, message))
-        elif any(trial.errors):
+        elif any(result.errors):
             findings.append(
-                CheckResult(Severity.INFO, target.service.key, _partly_failing(target, trial))
+                CheckResult(Severity.INFO, target.service.key, _partly_failing(target, result))
             )
     if answered and (node := _own_node(snapshot)):
         message = (
@@ -94,24 +94,24 @@ def check_services(
     return answered, findings
 
 
-def _connect_to(target: _Target, connections: Executor) -> Trial:
+def _connect_to(target: _Target, connections: Executor) -> ConnectResults:
     if len(target.slots) > 1:
         return try_shares(target.address, target.port, target.slots, connections)
-    return Trial([connections.submit(connect, target.address, target.port).result()])
+    return ConnectResults([connections.submit(connect, target.address, target.port).result()])
 
 
-def _partly_failing(target: _Target, trial: Trial) -> str:
+def _partly_failing(target: _Target, result: ConnectResults) -> str:
     """Return the message for a spread address at which only some connections are answered."""
     checks = "the route back to this computer, the firewall, kube-proxy and the pods"
-    if trial.failing_nodes:
+    if result.failing_nodes:
         return (
             f"{target} does not answer the clients that are spread to "
-            f"{listed(trial.failing_nodes)}; check {checks} there. Meanwhile, `kubectl carp "
-            f"maintenance {trial.failing_nodes[0]} on` takes its share away"
+            f"{listed(result.failing_nodes)}; check {checks} there. Meanwhile, `kubectl carp "
+            f"maintenance {result.failing_nodes[0]} on` takes its share away"
         )
-    failed = sum(map(bool, trial.errors))
+    failed = sum(map(bool, result.errors))
     return (
-        f"{target} has failed {failed} of {len(trial.errors)} connections from this computer, but "
+        f"{target} has failed {failed} of {len(result.errors)} connections from this computer, but "
         f"not those of one node, unless a NAT hides that; check {checks} on "
         f"{listed(sorted(target.slots))}"
     )

@@ -25,7 +25,7 @@ _CONFIRMATIONS = 6
 _SOURCE_PORTS = range(32768, 61000)
 
 
-class Trial(NamedTuple):
+class ConnectResults(NamedTuple):
     """The results of the test connections to one spread address."""
 
     errors: list[int]
@@ -34,7 +34,9 @@ class Trial(NamedTuple):
     """The nodes through which no connection was answered, although others were."""
 
 
-def try_shares(address: str, port: int, slots: Mapping[str, int], threads: Executor) -> Trial:
+def try_shares(
+    address: str, port: int, slots: Mapping[str, int], threads: Executor
+) -> ConnectResults:
     """Connect through each node. ``slots`` has the hash slots that the master gives to each."""
     nodes = tuple(slots)
     owners = [nodes[index] for index in weighted_owners(nodes, tuple(slots.values()))]
@@ -46,10 +48,10 @@ def try_shares(address: str, port: int, slots: Mapping[str, int], threads: Execu
     sample = nodes * math.ceil(_MIN_CONNECTIONS / len(nodes))
     errors = list(threads.map(attempt, sample))
     if all(errors):
-        return Trial(errors)
+        return ConnectResults(errors)
     suspects = set(nodes) - {node for node, error in zip(sample, errors, strict=True) if not error}
     repeated = {node: threads.map(attempt, [node] * _CONFIRMATIONS) for node in sorted(suspects)}
-    return Trial(errors, tuple(node for node, results in repeated.items() if all(results)))
+    return ConnectResults(errors, tuple(node for node, results in repeated.items() if all(results)))
 
 
 def connect_in_slots(address: str, port: int, slots: set[int]) -> int:
