@@ -62,12 +62,12 @@ class DetourStatus:
         for _ in changes(Path(self._path), _POLL_S):
             if self._ended.is_set():
                 return
-            self.look(time.monotonic())
+            self.poll(time.monotonic())
 
     def end(self) -> None:
         self._ended.set()
 
-    def look(self, now: float) -> None:
+    def poll(self, now: float) -> None:
         """Read the file if it has changed."""
         status = self._status
         if (written_at := files.written_at(self._path)) != self._written_at:

@@ -139,14 +139,14 @@ class StatusFollower:
     Run it in a dedicated thread.
 
     ``report`` is called with each status, and once with None when the sidecar has exited.
-    ``complain`` is called with warnings for the log.
+    ``warn`` is called with warnings for the log.
     """
 
     def __init__(
         self,
         path: str,
         report: Callable[[SidecarStatus | None], None],
-        complain: Callable[[str], None],
+        warn: Callable[[str], None],
         *,
         start_grace_s: float = _START_GRACE_S,
         timeout_s: float = _ANSWER_S,
@@ -154,7 +154,7 @@ class StatusFollower:
         self._timeout_s = timeout_s
         self._path = path
         self._report = report
-        self._warn = complain
+        self._warn = warn
         self._limiter = RateLimiter()
         self._report_absence_at = time.monotonic() + start_grace_s
         self._last_warning = ""

@@ -15,13 +15,13 @@ STATUS = {"active": True, "avoidedHosts": [{"name": "b", "state": "Silent", "sin
 def test_a_status_counts_until_it_is_no_longer_written(tmp_path):
     reported, now = [], time.monotonic()
     follower = DetourStatus(str(tmp_path), reported.append)
-    follower.look(now)
+    follower.poll(now)
     (tmp_path / "status.json").write_text(json.dumps(STATUS))
-    follower.look(now + 1)
-    follower.look(now + 2)
+    follower.poll(now + 1)
+    follower.poll(now + 2)
     assert list(map(write, reported)) == [STATUS]
     (tmp_path / "status.json").write_text("[1")
-    follower.look(now + 20)
+    follower.poll(now + 20)
     assert "does not run" in reported[1].reason
     assert not reported[1].avoided_hosts
 
@@ -30,7 +30,7 @@ def test_the_report_of_the_detour_says_whether_cluster_ips_are_covered(tmp_path)
     reported = []
     (tmp_path / "status.json").write_text(json.dumps(STATUS))
     for cluster_ips in (True, False):
-        DetourStatus(str(tmp_path), reported.append, cluster_ips=cluster_ips).look(time.monotonic())
+        DetourStatus(str(tmp_path), reported.append, cluster_ips=cluster_ips).poll(time.monotonic())
     assert [status.cluster_ips for status in reported] == [True, False]
 
 
@@ -61,5 +61,5 @@ def test_the_metrics_have_the_share_of_each_node():
 def test_the_report_of_the_detour_is_cut_to_what_the_api_server_accepts(tmp_path):
     reported = []
     (tmp_path / "status.json").write_text(json.dumps({"active": False, "handoverWarnings": ["x" * 2000] * 9}))
-    DetourStatus(str(tmp_path), reported.append).look(time.monotonic())
+    DetourStatus(str(tmp_path), reported.append).poll(time.monotonic())
     assert list(map(write, reported)) == [{"active": False, "handoverWarnings": ["x" * 1024] * 8}]

@@ -53,11 +53,11 @@ class Deadline:
                 return
             self._pause()
 
-    def ask(self, look: Callable[[], _T]) -> _T:
-        """Return ``look()``, and retry it after temporary API errors until the timeout."""
+    def ask(self, poll: Callable[[], _T]) -> _T:
+        """Return ``poll()``, and retry it after temporary API errors until the timeout."""
         while True:
             try:
-                return look()
+                return poll()
             except OperatorError as error:
                 if not _is_temporary(error) or self.elapsed_s >= self._timeout_s:
                     raise
