@@ -7,7 +7,7 @@ Each node has one *slot* per period, and reports a *deferred* change in its next
 
 The jitter is a pseudo-random number from 0 to 1, seeded with the node's name, so the nodes need no
 coordination. The deferred reports of all nodes thus arrive at a bounded rate, whatever happens in
-the cluster. The period is ``round_s`` in the code. It is 0 in a small cluster, which has no limit.
+the cluster. The period is 0 in a small cluster, which has no limit.
 
 ``status_changes.py`` decides which changes are deferred: those that one event causes on all nodes,
 such as the death of a host. All other changes are *urgent*, and are reported at once. A report
@@ -99,42 +99,42 @@ class Pacer:
         now: float,
         *,
         node: str,
-        round_s: float,
+        period_s: float,
         heartbeat_at: float,
     ) -> float:
         """Return the earliest time at which the rate limit allows reporting the status ``latest``.
 
         The result is 0 if the limit does not apply. ``written`` is the status that the API server
-        has, ``round_s`` is the period of the slots, and ``heartbeat_at`` is when the next heartbeat
-        is due.
+        has, ``period_s`` is the period of the slots, and ``heartbeat_at`` is when the next
+        heartbeat is due.
         """
         was_deferring = self._is_deferring
         self._is_deferring = False
         if latest == written and now < heartbeat_at:
             self._timeouts = 0  # No write is left to retry.
             return 0.0
-        if not round_s or self._is_urgent(latest, written, now):
+        if not period_s or self._is_urgent(latest, written, now):
             return 0.0
         self._is_deferring = True
         if not was_deferring:
             self._slot_at = self._next_slot(
-                now + min(_INITIAL_DELAY_S, round_s / 10), node, round_s
+                now + min(_INITIAL_DELAY_S, period_s / 10), node, period_s
             )
         if self._timeouts:
             return self._slot_at
         if heartbeat_at <= self._failed_at <= self._api_returned_at:
             wait_s = _OVERDUE_FACTOR * (self._api_returned_at - heartbeat_at)
-            return self._api_returned_at + wait_s if wait_s < round_s else self._slot_at
+            return self._api_returned_at + wait_s if wait_s < period_s else self._slot_at
         delay_s = max(0.0, self._failed_at - heartbeat_at)
         return min(self._slot_at, heartbeat_at + _HEARTBEAT_BACKOFF * delay_s)
 
-    def _next_slot(self, earliest: float, node: str, round_s: float) -> float:
+    def _next_slot(self, earliest: float, node: str, period_s: float) -> float:
         """Return the start of the node's first slot at or after ``earliest``."""
         # The jitter is a fraction of the period, so the slots stay apart when the period grows.
-        offset_s = random.Random(f"turn {node}").random() * round_s  # noqa: S311 - not a secret
-        self._period_began_at = earliest - (earliest - self._period_began_at) % round_s
+        offset_s = random.Random(f"turn {node}").random() * period_s  # noqa: S311 - not a secret
+        self._period_began_at = earliest - (earliest - self._period_began_at) % period_s
         slot_at = self._period_began_at + offset_s
-        return slot_at if slot_at >= earliest else slot_at + round_s
+        return slot_at if slot_at >= earliest else slot_at + period_s
 
     def _is_urgent(self, latest: NodeStatus, written: NodeStatus, now: float) -> bool:
         """Return whether the change may be reported without waiting for the node's slot."""
@@ -165,7 +165,7 @@ class Pacer:
         self._timeouts = self._timeouts + 1 if has_timed_out else 0
 
 
-def round_of_turns_s(nodes: int, size_bytes: int) -> float:
+def report_period_s(nodes: int, size_bytes: int) -> float:
     """Return the period in which each node has one slot for its deferred reports.
 
     ``size_bytes`` is the size of this node's CarpNode. The result is 0 for a small cluster, which

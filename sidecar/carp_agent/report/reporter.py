@@ -26,7 +26,7 @@ from carp_agent.kube.kubeapi import Connection
 from carp_agent.report.build import StatusInput, build_untrusted, unreadable_status
 from carp_agent.report.gateways import Gateways
 from carp_agent.report.heartbeat import Heartbeat
-from carp_agent.report.pacing import Pacer, round_of_turns_s
+from carp_agent.report.pacing import Pacer, report_period_s
 from carp_agent.view.view_file import ViewStatus
 from carp_common.documents import schema
 from carp_common.objects.detour_report import NO_DETOUR, DetourReport
@@ -284,7 +284,7 @@ class Reporter:
             self._written or NodeStatus(),
             now,
             node=node.name,
-            round_s=round_of_turns_s(self.node_count, self._size_bytes),
+            period_s=report_period_s(self.node_count, self._size_bytes),
             heartbeat_at=self._heartbeat_at,
         )
 

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from carp_agent.report.pacing import Pacer, round_of_turns_s
+from carp_agent.report.pacing import Pacer, report_period_s
 from carp_common.documents.schema import salvage
 from carp_common.objects.node import NodeStatus
 
@@ -30,9 +30,9 @@ def spread(*slots, address="192.0.2.1", **fields):
     return with_detour(spread=[{"addresses": [address], "nodes": nodes, **fields}])
 
 
-def report_at(pacer, latest, written=CALM, now=1000.0, heartbeat_at=5000.0, *, node="a", round_s=ROUND_S):
+def report_at(pacer, latest, written=CALM, now=1000.0, heartbeat_at=5000.0, *, node="a", period_s=ROUND_S):
     latest, written = salvage(NodeStatus, latest), salvage(NodeStatus, written)
-    return pacer.report_at(latest, written, now, node=node, round_s=round_s, heartbeat_at=heartbeat_at)
+    return pacer.report_at(latest, written, now, node=node, period_s=period_s, heartbeat_at=heartbeat_at)
 
 
 @pytest.mark.parametrize(
@@ -166,8 +166,8 @@ def test_an_outage_changes_nothing_for_a_heartbeat_that_has_not_failed():
 
 
 @pytest.mark.parametrize("nodes, size_bytes, round_s", [(10, 10**6, 0), (50, 77_000, 55), (100, 10**6, 200)])
-def test_the_round_grows_with_the_cluster(nodes, size_bytes, round_s):
-    assert round_of_turns_s(nodes, size_bytes) == pytest.approx(round_s)
+def test_the_round_grows_with_the_cluster(nodes, size_bytes, period_s):
+    assert report_period_s(nodes, size_bytes) == pytest.approx(period_s)
 
 
 def test_turns_that_began_in_a_short_round_are_spread_over_a_longer_one():
@@ -175,7 +175,7 @@ def test_turns_that_began_in_a_short_round_are_spread_over_a_longer_one():
 
     def turn_at(node):
         pacer = Pacer()
-        report_at(pacer, avoiding("Silent"), now=0, node=node, round_s=1)
+        report_at(pacer, avoiding("Silent"), now=0, node=node, period_s=1)
         pacer.succeeded(2)
         return report_at(pacer, avoiding("Silent"), node=node)
 
