@@ -31,7 +31,7 @@ class Refusal:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Member:
+class PlannedMember:
     """A node that runs a group."""
 
     node: str

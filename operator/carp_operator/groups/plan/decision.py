@@ -27,7 +27,7 @@ from carp_operator.groups.plan.networks import find_interface, placement_of_entr
 from carp_operator.groups.plan.preference import order_by_tier, tiers_of
 from carp_operator.groups.plan.ranks import RankBalancer, rank_members
 from carp_operator.groups.plan.waiting import with_waiting
-from carp_operator.groups.world import KeyRing, Member, Refusal, World
+from carp_operator.groups.world import KeyRing, PlannedMember, Refusal, World
 from carp_protocol.settings.config import Mode
 
 
@@ -37,7 +37,7 @@ class Decision:
 
     refusal: Refusal | None
     """Why the newest version is refused, or None if it is accepted."""
-    members: Mapping[str, Member]
+    members: Mapping[str, PlannedMember]
     """The members by node, best rank first."""
     entries: Mapping[str, GroupEntry]
     """The desired entry of each member. Empty if the group runs nowhere."""
@@ -102,7 +102,7 @@ def decide(
         rebalance = not current_ranks or (before is not None and before.tiers != tiers)
         ranks = order_by_tier(group.name, ranks, tiers, priorities, balance, rebalance=rebalance)
     members = {
-        node: Member(
+        node: PlannedMember(
             node=node,
             advskew=advskew,
             demotion=demotion_of(group, world.nodes.get(node)),
@@ -172,7 +172,7 @@ def keep_running_version(
     for node, entry in _running_entries(world, group).items():
         demotion = demotion_of(group, world.nodes[node])
         entries[node] = refresh_entry(entry, demotion, group.uid, world.rings.get(group.name))
-        members[node] = Member(
+        members[node] = PlannedMember(
             node=node,
             advskew=entry.get("advskew", 0),
             demotion=demotion,
@@ -207,7 +207,7 @@ def follow_leaders(decision: Decision, leaders: Mapping[str, Decision | None]) -
     return replace(decision, members=_best_first(members), entries=entries)
 
 
-def _best_first(members: Mapping[str, Member]) -> dict[str, Member]:
+def _best_first(members: Mapping[str, PlannedMember]) -> dict[str, PlannedMember]:
     return dict(sorted(members.items(), key=lambda item: (item[1].advskew, item[0])))
 
 
@@ -229,7 +229,7 @@ def _running_entries(world: World, group: CarpGroup) -> Mapping[str, GroupEntry]
     interface_selector = placement_of_entry(actual[min(actual)])
     priorities = {node: 255 - entry.get("advskew", 0) for node, entry in actual.items()}
     members = {
-        node: Member(
+        node: PlannedMember(
             node=node,
             advskew=advskew,
             interface=find_interface(interface_selector, world.carp_nodes[node].interfaces),

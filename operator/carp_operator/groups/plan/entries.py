@@ -26,7 +26,7 @@ from carp_operator.api.names import (
 from carp_operator.api.node import Interface, Node
 from carp_operator.api.reasons import Reason
 from carp_operator.groups.node_ports import NodePortUsage
-from carp_operator.groups.world import KeyRing, Member, Refusal
+from carp_operator.groups.world import KeyRing, PlannedMember, Refusal
 from carp_protocol.settings.config import Mode, PeerMode
 from carp_protocol.settings.key_case import camel
 from carp_protocol.settings.writer import group_to_document
@@ -74,7 +74,7 @@ def demotion_of(group: CarpGroup, node: Node | None) -> int:
 def entries_for(
     group: CarpGroup,
     vhid: int,
-    members: Mapping[str, Member],
+    members: Mapping[str, PlannedMember],
     ring: KeyRing,
     nodes: Mapping[str, Node],
     before: Mapping[str, GroupEntry] = MappingProxyType({}),
@@ -140,7 +140,7 @@ def _endpoint_host(group: CarpGroup, interface: Interface | None, node: Node | N
 
 def _peers_of(
     group: CarpGroup,
-    members: Mapping[str, Member],
+    members: Mapping[str, PlannedMember],
     nodes: Mapping[str, Node],
     before: Mapping[str, GroupEntry],
 ) -> dict[str, list[str]]:
@@ -216,7 +216,7 @@ def with_rank(entry: GroupEntry, advskew: int) -> GroupEntry:
 def with_members(
     group: CarpGroup,
     held: Mapping[str, GroupEntry],
-    members: Mapping[str, Member],
+    members: Mapping[str, PlannedMember],
     nodes: Mapping[str, Node],
 ) -> dict[str, GroupEntry]:
     """Return the running entries ``held``, plus a copy for each new node in ``members``.

@@ -36,7 +36,7 @@ from carp_operator.groups.status.member_messages import (
 )
 from carp_operator.groups.status.unserved import fitness_of
 from carp_operator.groups.stored import AlteredWrite
-from carp_operator.groups.world import Member, Refusal
+from carp_operator.groups.world import PlannedMember, Refusal
 from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import Fence
 
@@ -117,7 +117,7 @@ class StatusInput:
         return self.decision.refusal
 
     @functools.cached_property
-    def members(self) -> Mapping[str, Member]:
+    def members(self) -> Mapping[str, PlannedMember]:
         """The members by node, best rank first."""
         return self.decision.members
 

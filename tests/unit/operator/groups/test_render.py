@@ -20,7 +20,7 @@ from carp_operator.groups.plan.entries import (
     source_address,
     with_handover,
 )
-from carp_operator.groups.world import KeyRing, Member, Refusal
+from carp_operator.groups.world import KeyRing, PlannedMember, Refusal
 from carp_protocol.settings.config import GroupConfig
 from carp_protocol.settings.key_case import snake
 from carp_protocol.settings.reader import read_document
@@ -33,7 +33,9 @@ ENTRY = node_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properti
 RING = KeyRing(sign="key-1", keys={"key-1": b"1" * 64}, owner="uid-web")
 NODES = {name: node(name, f"10.77.0.{number}", f"fd77::{number}") for number, name in enumerate("abc", 1)}
 ETH0 = {name: interface("eth0", f"10.77.0.{number}/24", f"fd77::{number}/64") for number, name in enumerate("abc", 1)}
-MEMBERS = {name: Member(node=name, advskew=16 * number, interface=ETH0[name]) for number, name in enumerate("abc")}
+MEMBERS = {
+    name: PlannedMember(node=name, advskew=16 * number, interface=ETH0[name]) for number, name in enumerate("abc")
+}
 
 FULL: dict[str, Any] = {
     "advertisementInterval": "200ms",
@@ -94,7 +96,7 @@ GROUPS = {
 
 
 def entries(
-    one: CarpGroup, ring: KeyRing = RING, members: dict[str, Member] = MEMBERS, **more: Any
+    one: CarpGroup, ring: KeyRing = RING, members: dict[str, PlannedMember] = MEMBERS, **more: Any
 ) -> dict[str, dict[str, Any]]:
     return entries_for(one, 7, members, ring, NODES, **more)
 
@@ -183,7 +185,7 @@ def test_a_lone_member_knows_that_its_group_uses_unicast() -> None:
 def test_a_peer_stays_listed_while_it_reports_no_address() -> None:
     one = group("web", "fd77::100", peers={"mode": "Unicast"})
     before = entries(one)
-    silent = MEMBERS | {"b": Member(node="b", advskew=16)}
+    silent = MEMBERS | {"b": PlannedMember(node="b", advskew=16)}
     nodes = NODES | {"b": node("b", "10.77.0.2")}
     after = entries_for(one, 7, silent, RING, nodes, before)
     assert after["a"]["peers"]["addresses"] == ["fd77::2", "fd77::3"]
@@ -221,8 +223,8 @@ def test_the_version_of_an_entry_changes_exactly_when_its_content_does() -> None
         entries(group("web", "10.77.0.101"))["a"]["version"],
         entries(group("web", macAddress="Interface"))["a"]["version"],
         entries(one, KeyRing(sign="key-2", keys={"key-2": b""}))["a"]["version"],
-        entries(one, members={"a": Member(node="a", advskew=1)})["a"]["version"],
-        entries(one, members={"a": Member(node="a", demotion=100)})["a"]["version"],
+        entries(one, members={"a": PlannedMember(node="a", advskew=1)})["a"]["version"],
+        entries(one, members={"a": PlannedMember(node="a", demotion=100)})["a"]["version"],
         entries(group("web", peers={"mode": "Unicast"}))["a"]["version"],
         entries(one)["b"]["version"],
         same,
@@ -253,7 +255,7 @@ def test_maintenance_reaches_a_refreshed_entry() -> None:
     assert demoted == entry | {"demotion": 200, "version": demoted["version"]}
     assert demoted["version"] != entry["version"]
     assert refresh_entry(demoted, 0, "uid-web", RING) == entry
-    in_maintenance = entries(group("web"), members={"a": Member(node="a", demotion=200)})["a"]
+    in_maintenance = entries(group("web"), members={"a": PlannedMember(node="a", demotion=200)})["a"]
     assert demoted == in_maintenance, "the same whether the group is accepted or carries on"
 
 
