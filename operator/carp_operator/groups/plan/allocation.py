@@ -30,7 +30,7 @@ class CurrentAllocation:
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
+class AllocationRequest:
     """The request of one group for a VHID and its addresses."""
 
     group: CarpGroup
@@ -72,7 +72,7 @@ def vhid_candidates(world: World) -> VhidCandidates:
 
 
 def allocate(
-    claims: Iterable[Claim],
+    claims: Iterable[AllocationRequest],
     node_addresses: Mapping[str, str],
     supply: VhidCandidates,
     refused: Mapping[str, Refusal],
@@ -112,7 +112,7 @@ def allocate(
     return result
 
 
-def _running_addresses(ordered: Sequence[Claim]) -> dict[str, str]:
+def _running_addresses(ordered: Sequence[AllocationRequest]) -> dict[str, str]:
     """Map each address in use to its group. If two groups list an address, the older group wins."""
     running: dict[str, str] = {}
     for claim in ordered:
@@ -128,7 +128,7 @@ def _running_addresses(ordered: Sequence[Claim]) -> dict[str, str]:
 
 
 def _address_refusal(
-    claim: Claim,
+    claim: AllocationRequest,
     addresses: Mapping[str, str],
     node_addresses: Mapping[str, str],
     groups: Mapping[str, CarpGroup],
@@ -153,7 +153,7 @@ def _address_refusal(
     return None
 
 
-def _gateway_refusal(claim: Claim, gateways: Mapping[str, str]) -> Refusal | None:
+def _gateway_refusal(claim: AllocationRequest, gateways: Mapping[str, str]) -> Refusal | None:
     """Refuse a group that would take the address of the nodes' router.
 
     A CARP router can share its address with the group. That needs its VHID and its key, and a user
@@ -193,7 +193,7 @@ class _VhidTable:
     It starts with the VHIDs of running groups, followed by those of groups that ran earlier.
     """
 
-    def __init__(self, ordered: Iterable[Claim]) -> None:
+    def __init__(self, ordered: Iterable[AllocationRequest]) -> None:
         self._taken: defaultdict[str, dict[int, str]] = defaultdict(dict)
         for claim in sorted(ordered, key=lambda claim: not claim.running.networks):
             if claim.running.vhid is None:
@@ -201,7 +201,7 @@ class _VhidTable:
             for network in claim.running.networks or claim.networks:
                 self._taken[network].setdefault(claim.running.vhid, claim.group.name)
 
-    def take(self, claim: Claim, candidates: VhidCandidates) -> int | Refusal:
+    def take(self, claim: AllocationRequest, candidates: VhidCandidates) -> int | Refusal:
         """Reserve a VHID for a group on its networks, or return why the group cannot have one.
 
         The VHID is the one in the spec, or else the group's current one, or else the first free
@@ -247,7 +247,7 @@ class _VhidTable:
             self._taken[network][vhid] = claim.group.name
         return vhid
 
-    def _first_free(self, claim: Claim, candidates: VhidCandidates) -> int | None:
+    def _first_free(self, claim: AllocationRequest, candidates: VhidCandidates) -> int | None:
         """Return a VHID that no other group and no foreign router uses on the claim's networks."""
         in_use = {vhid for network in claim.networks for vhid in candidates.in_use.get(network, ())}
         for vhid in candidates.order:
@@ -255,7 +255,7 @@ class _VhidTable:
                 return vhid
         return None
 
-    def _conflicting_group(self, claim: Claim, vhid: int) -> str | None:
+    def _conflicting_group(self, claim: AllocationRequest, vhid: int) -> str | None:
         """Return the name of another group that has this VHID on one of the claim's networks."""
         groups = {self._taken[network].get(vhid) for network in claim.networks}
         groups.discard(claim.group.name)

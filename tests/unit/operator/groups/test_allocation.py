@@ -11,7 +11,13 @@ from hypothesis import strategies as st
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import Node
 from carp_operator.api.reasons import Reason
-from carp_operator.groups.plan.allocation import Claim, CurrentAllocation, VhidCandidates, allocate, vhid_candidates
+from carp_operator.groups.plan.allocation import (
+    AllocationRequest,
+    CurrentAllocation,
+    VhidCandidates,
+    allocate,
+    vhid_candidates,
+)
 from carp_operator.groups.world import Refusal, World
 from lab.fakes.pieces import group
 from lab.fakes.world import Cluster
@@ -26,13 +32,15 @@ def claim(
     vhid: int | None = None,
     addresses: tuple[str, ...] = (),
     where: tuple[str, ...] = (),
-) -> Claim:
+) -> AllocationRequest:
     """Of a group; ``vhid``, ``addresses`` and ``where``: what it runs with already."""
-    return Claim(one, frozenset(networks or (NET,)), CurrentAllocation(vhid, frozenset(addresses), frozenset(where)))
+    return AllocationRequest(
+        one, frozenset(networks or (NET,)), CurrentAllocation(vhid, frozenset(addresses), frozenset(where))
+    )
 
 
 def run(
-    *claims: Claim,
+    *claims: AllocationRequest,
     own: Mapping[str, str] | None = None,
     refused: Mapping[str, Refusal] | None = None,
     first: int = 1,
@@ -245,7 +253,7 @@ def test_the_256th_group_of_a_network_is_told_what_to_do() -> None:
 
 
 @st.composite
-def cluster(draw: st.DrawFn) -> list[Claim]:
+def cluster(draw: st.DrawFn) -> list[AllocationRequest]:
     """Groups of every kind, among them such as cannot be: an allocation must come out of anything."""
     addresses, networks, vhids = (
         [f"10.77.0.{number}" for number in range(6)],
@@ -274,7 +282,7 @@ def cluster(draw: st.DrawFn) -> list[Claim]:
 
 @pytest.mark.slow
 @given(cluster(), st.randoms(use_true_random=False))
-def test_allocation_is_consistent_for_arbitrary_groups(claims: list[Claim], dice: random.Random) -> None:
+def test_allocation_is_consistent_for_arbitrary_groups(claims: list[AllocationRequest], dice: random.Random) -> None:
     outcome = run(*claims)
     accepted = [one for one in claims if isinstance(outcome[one.group.name], int)]
     for one in accepted:
@@ -300,7 +308,7 @@ def test_allocation_is_consistent_for_arbitrary_groups(claims: list[Claim], dice
 
 @given(cluster())
 @pytest.mark.slow
-def test_a_repeated_allocation_has_the_same_result(claims: list[Claim]) -> None:
+def test_a_repeated_allocation_has_the_same_result(claims: list[AllocationRequest]) -> None:
     """As if an operator that knows nothing took over, after everything was written."""
     outcome = run(*claims)
     written = []
@@ -308,7 +316,7 @@ def test_a_repeated_allocation_has_the_same_result(claims: list[Claim]) -> None:
         vhid = outcome[one.group.name]
         accepted = isinstance(vhid, int)
         written.append(
-            Claim(one.group, one.networks, CurrentAllocation(vhid, one.group.address_texts, one.networks))
+            AllocationRequest(one.group, one.networks, CurrentAllocation(vhid, one.group.address_texts, one.networks))
             if accepted
             else one
         )
