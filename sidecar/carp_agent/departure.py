@@ -20,7 +20,7 @@ from http import HTTPStatus
 from carp_agent import files
 from carp_agent.errors import ApiError
 from carp_agent.kube.api_probe import PROBE_URL
-from carp_agent.kube.kubeapi import Connection
+from carp_agent.kube.kubeapi import ApiConnection
 from carp_common.documents.departure import DEPARTURE_FILE, REMOVED, REPLACED, RUNNING
 from carp_common.documents.schema import PARSE_ERRORS, read
 from carp_common.objects import k8s
@@ -46,7 +46,7 @@ class Departure:
         self,
         folder: str,
         daemon_set: str,
-        connect: Callable[[], Connection],
+        connect: Callable[[], ApiConnection],
         log: Log,
         *,
         sidecar_folder: str = "",

@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from carp_agent.kube import resource_cache
-from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
+from carp_agent.kube.kubeapi import ApiConnection, ApiHealth, Server
 from carp_agent.kube.resource_cache import ResourceCache
 from lab.hosts.namespace import become_root
 from lab.kube.control_plane import LOCAL_SERVER, ControlPlane
@@ -35,7 +35,7 @@ def test_the_view_follows_a_restore_of_etcd_whether_the_agent_has_noticed_the_ou
         server = Server(LOCAL_SERVER, token_file=str(folder / "token"), ca_file=str(folder / "ca.crt"))
         views = {}
         for name in ("noticed", "unaware"):
-            connection = stack.enter_context(contextlib.closing(Connection(server, ApiHealth(None), "test/1")))
+            connection = stack.enter_context(contextlib.closing(ApiConnection(server, ApiHealth(None), "test/1")))
             views[name] = ResourceCache(connection, "/api/v1/services", "", lambda _: True, lambda: None)
         plane.api.create(service("restored"))
         plane.save_etcd()

@@ -18,7 +18,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
 from bench import results
-from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
+from carp_agent.kube.kubeapi import ApiConnection, ApiHealth, Server
 from carp_agent.view.services import frontends, read_service_untrusted, read_slice_untrusted
 from carp_agent.view.view_file import ViewFile
 from carp_common.documents.detour_view import VIEW_FILE, encode_frontend
@@ -151,7 +151,7 @@ def run_agent(url, ca, folder):
     (folder / "token").write_text("token")
     server = Server(url, token_file=str(folder / "token"), ca_file=str(ca))
     view = ViewFile(
-        str(folder), "n1", lambda: Connection(server, ApiHealth(None), "bench"), Log("error"), cluster_ips=False
+        str(folder), "n1", lambda: ApiConnection(server, ApiHealth(None), "bench"), Log("error"), cluster_ips=False
     )
     view.start()
     wait_until((folder / VIEW_FILE).exists, 300, "the agent has a view", 0.2)

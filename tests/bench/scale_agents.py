@@ -29,7 +29,7 @@ from carp_agent import agent, files
 from carp_agent.apply.configurator import Outcome
 from carp_agent.apply.document import Settings
 from carp_agent.errors import ApiError
-from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
+from carp_agent.kube.kubeapi import ApiConnection, ApiHealth, Server
 from carp_agent.report import reporter
 from carp_agent.view.view_file import ViewFile
 from carp_common.documents.schema import read
@@ -130,7 +130,7 @@ class Node:
         return not self.is_dead and not (has_built and own.settled)
 
 
-class MirroredConnection(Connection):
+class MirroredConnection(ApiConnection):
     """Opens each watch once more for each of ``servers``, and adds their bytes to ``watched``, by resource.
 
     ``masters`` gets the master that each group names, and since when. Polling would take time from a slow API server.
@@ -159,7 +159,7 @@ class MirroredConnection(Connection):
     def _count(self, number, server, path, options):
         time.sleep(number * CONNECT_S)  # The watch begins at a resourceVersion, so it misses nothing.
         resource = urlsplit(path).path.rpartition("/")[2]
-        connection = Connection(server, ApiHealth(None), "mirror")
+        connection = ApiConnection(server, ApiHealth(None), "mirror")
         try:
             for line in connection.stream(path, **options):
                 self._watched[number][resource] += len(line)

@@ -13,7 +13,7 @@ from http import HTTPStatus
 
 from carp_agent.carpnode import PATH
 from carp_agent.errors import ApiError
-from carp_agent.kube.kubeapi import REQUEST_TIMEOUT_S, Connection
+from carp_agent.kube.kubeapi import REQUEST_TIMEOUT_S, ApiConnection
 
 PERIOD_S = 5.0
 _RETRY_S = 1.0
@@ -28,7 +28,7 @@ _ANSWERS = (HTTPStatus.NOT_FOUND, HTTPStatus.TOO_MANY_REQUESTS)
 class ApiProbe:
     """Call ``run()`` in a dedicated thread. It calls ``on_change`` when its results change."""
 
-    def __init__(self, connection: Connection, on_change: Callable[[], None]) -> None:
+    def __init__(self, connection: ApiConnection, on_change: Callable[[], None]) -> None:
         self._connection = connection
         self._on_change = on_change
         self._ended = threading.Event()

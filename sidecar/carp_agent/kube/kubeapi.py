@@ -185,7 +185,7 @@ class ApiHealth:
             )
 
 
-class Connection:
+class ApiConnection:
     """A persistent connection to the API server, for use by one thread.
 
     Its methods raise only ApiError.

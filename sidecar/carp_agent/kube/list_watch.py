@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from http import HTTPStatus
 
 from carp_agent.errors import ApiError, BadResponse, ResponseTooLarge
-from carp_agent.kube.kubeapi import Connection
+from carp_agent.kube.kubeapi import ApiConnection
 from carp_common.runtime.backoff import Backoff
 
 WATCH_S = 240
@@ -36,7 +36,7 @@ class ListWatch(ABC):
     A subclass sends the requests, parses the responses and reports failures.
     """
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: ApiConnection) -> None:
         self._connection = connection
         self._backoff = Backoff(_FIRST_WAIT_S, _LONGEST_WAIT_S)
         self._version = ""

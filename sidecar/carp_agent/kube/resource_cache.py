@@ -16,7 +16,7 @@ from typing import Any, Generic, TypeVar
 from urllib.parse import urlencode
 
 from carp_agent.errors import ApiError, BadResponse, ResponseTooLarge
-from carp_agent.kube.kubeapi import Connection
+from carp_agent.kube.kubeapi import ApiConnection
 from carp_agent.kube.list_watch import WATCH_S, ListWatch
 
 Summary = TypeVar("Summary")
@@ -64,7 +64,7 @@ class ResourceCache(ListWatch, Generic[Summary]):
 
     def __init__(
         self,
-        connection: Connection,
+        connection: ApiConnection,
         path: str,
         labels: str,
         summarize: Callable[[Any], Summary],

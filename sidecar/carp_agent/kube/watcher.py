@@ -17,7 +17,7 @@ from carp_agent.carpnode import (
     parse_list_untrusted,
 )
 from carp_agent.errors import ApiError, BadResponse
-from carp_agent.kube.kubeapi import Connection
+from carp_agent.kube.kubeapi import ApiConnection
 from carp_agent.kube.list_watch import WATCH_S, ListWatch
 from carp_common.runtime.logs import Log
 
@@ -43,7 +43,7 @@ class Listener(Protocol):
 class Watcher(ListWatch):
     """Follows the CarpNode named ``node``. Call ``run()`` in a dedicated thread."""
 
-    def __init__(self, connection: Connection, node: str, listener: Listener, log: Log) -> None:
+    def __init__(self, connection: ApiConnection, node: str, listener: Listener, log: Log) -> None:
         super().__init__(connection)
         self._node = node
         self._listener = listener

@@ -22,7 +22,7 @@ from carp_agent import __version__
 from carp_agent.apply.rollout import RetryTimer, Rollout
 from carp_agent.carpnode import PATH, CarpNode
 from carp_agent.errors import ApiError
-from carp_agent.kube.kubeapi import Connection
+from carp_agent.kube.kubeapi import ApiConnection
 from carp_agent.report.build import StatusInput, build_untrusted, unreadable_status
 from carp_agent.report.gateways import Gateways
 from carp_agent.report.heartbeat import Heartbeat
@@ -54,7 +54,7 @@ class Report:
     status: NodeStatus
 
 
-def write(connection: Connection, report: Report) -> ApiError | None:
+def write(connection: ApiConnection, report: Report) -> ApiError | None:
     """Replace the status of the CarpNode. Returns the error if that fails, and None otherwise."""
     patch = [
         {"op": "test", "path": "/metadata/uid", "value": report.uid},

@@ -24,7 +24,7 @@ from carp_common.documents.control_requests import (
 )
 from carp_common.documents.json_types import Json
 from carp_common.documents.schema import Document, salvage
-from carp_common.runtime.control_connection import Connection
+from carp_common.runtime.control_connection import ControlConnection
 from carp_common.status.sidecar import SidecarStatus
 
 _ANSWER_S = 5.0
@@ -41,7 +41,7 @@ _MAX_LINE_BYTES = 16 * 1024 * 1024
 """The size limit for a response. The status of 255 groups takes less than 1 MB."""
 
 
-class ControlConnection(Connection):
+class SidecarConnection(ControlConnection):
     """A connection to the control socket.
 
     Its methods raise SidecarGone if the connection breaks, and BadResponse for a malformed line.
@@ -87,7 +87,7 @@ def reload(path: str, timeout_s: float = _RELOAD_S) -> tuple[list[str], list[str
     Returns the names of the groups whose new entries it rejected, and all its error messages.
     Raises SidecarRefused if it rejects the whole file, and otherwise SidecarGone or BadResponse.
     """
-    with ControlConnection(path) as control:
+    with SidecarConnection(path) as control:
         response = control.ask(timeout_s, **ReloadRequest(command="reload"))
     reloaded = salvage(_Reloaded, _expect_ok(response).result)
     return list(reloaded.refused), list(reloaded.problems)
@@ -99,7 +99,7 @@ def handover(path: str, group: str, to: str | None, *, force: bool = False) -> N
     Raises SidecarRefused, SidecarGone or BadResponse.
     """
     request = HandoverRequest(command="handover", group=group, to=to or None, force=force or None)
-    with ControlConnection(path) as control:
+    with SidecarConnection(path) as control:
         _expect_ok(control.ask(_ANSWER_S, **request))
 
 
@@ -109,11 +109,11 @@ def set_outdated(path: str, groups: Iterable[str]) -> None:
     Raises SidecarRefused, SidecarGone or BadResponse.
     """
     request = OutdatedRequest(command="outdated", groups=sorted(groups))
-    with ControlConnection(path) as control:
+    with SidecarConnection(path) as control:
         _expect_ok(control.ask(_ANSWER_S, **request))
 
 
-def send_local_pods(control: ControlConnection, pods: Mapping[str, bool]) -> None:
+def send_local_pods(control: SidecarConnection, pods: Mapping[str, bool]) -> None:
     """Say whether each of these addresses has a ready pod on this node.
 
     Raises SidecarRefused, SidecarGone or BadResponse.
@@ -187,7 +187,7 @@ class StatusFollower:
         """Follow one connection to its end. Returns whether any status arrived."""
         received = 0
         try:
-            with ControlConnection(self._path) as control:
+            with SidecarConnection(self._path) as control:
                 for _ in self._statuses(control):
                     received += 1
         except (SidecarGone, BadResponse) as error:
@@ -196,7 +196,7 @@ class StatusFollower:
                 self._warn(self._last_warning)
         return received > 0
 
-    def _statuses(self, control: ControlConnection) -> Iterator[None]:
+    def _statuses(self, control: SidecarConnection) -> Iterator[None]:
         """Report each status, and yield after it. Only an exception ends this generator."""
         control.send(**WatchRequest(command="watch"))
         schedule = PollSchedule(self._limiter)

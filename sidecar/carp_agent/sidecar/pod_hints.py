@@ -9,7 +9,7 @@ import threading
 from collections.abc import Mapping
 
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
-from carp_agent.sidecar.client import ControlConnection, send_local_pods
+from carp_agent.sidecar.client import SidecarConnection, send_local_pods
 
 _REPEAT_S = 10.0
 """How often unchanged hints are sent again, which shows whether the sidecar has restarted."""
@@ -43,7 +43,7 @@ class PodHints:
         self._changed.set()
 
     def _send_while_known(self) -> None:
-        with ControlConnection(self._control_socket) as control:
+        with SidecarConnection(self._control_socket) as control:
             while self._pods and not self._has_ended:
                 send_local_pods(control, self._pods)
                 self._wait()

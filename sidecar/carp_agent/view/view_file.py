@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from carp_agent import files
-from carp_agent.kube.kubeapi import Connection, Server
+from carp_agent.kube.kubeapi import ApiConnection, Server
 from carp_agent.kube.resource_cache import ResourceCache
 from carp_agent.view.backends import Backend, Backends, backends_of, local_pods_of
 from carp_agent.view.egress import (
@@ -115,7 +115,7 @@ class ViewFile:
         self,
         folder: str,
         node: str,
-        connect: Callable[[], Connection],
+        connect: Callable[[], ApiConnection],
         log: Log,
         *,
         cluster_ips: bool,

@@ -12,7 +12,7 @@ from abc import ABC, abstractmethod
 from typing import Any, Self
 
 
-class Connection(ABC):
+class ControlConnection(ABC):
     """One connection to the control socket.
 
     A subclass supplies the exceptions, because each program gives its users different advice.

@@ -16,7 +16,7 @@ from carp_common.documents.control_requests import (
 from carp_common.documents.detour_view import View, packed
 from carp_common.family import Family
 from carp_common.objects.detour_report import DetourReport
-from carp_common.runtime.control_connection import Connection
+from carp_common.runtime.control_connection import ControlConnection
 from carp_detour.forward.drainer import Drainer
 from carp_detour.forward.ring import Ring
 from carp_detour.kernel.access import LINUX, Kernel
@@ -119,7 +119,7 @@ class Waker:
         self._report_until = time.monotonic() + _REPORT_S
 
 
-class _Sidecar(Connection):
+class _Sidecar(ControlConnection):
     """A connection to the sidecar's control socket. Every failure is a ConnectionError."""
 
     def wake(self, addresses: list[str]) -> list[bytes]:

@@ -53,7 +53,7 @@ def test_a_refused_list_is_logged_once(status):
 @pytest.fixture
 def ask(monkeypatch):
     control = MagicMock()
-    monkeypatch.setattr(sidecar, "ControlConnection", {"socket": control}.get)
+    monkeypatch.setattr(sidecar, "SidecarConnection", {"socket": control}.get)
     return control.__enter__.return_value.ask
 
 

@@ -38,7 +38,7 @@ def follow(monkeypatch):
     def follow(answer, delay_s):
         control, listener = Control(answer, delay_s), Mock()
         monkeypatch.setattr(sidecar, "time", SimpleNamespace(monotonic=lambda: control.now, sleep=lambda _: None))
-        monkeypatch.setattr(sidecar, "ControlConnection", lambda _: contextlib.nullcontext(control))
+        monkeypatch.setattr(sidecar, "SidecarConnection", lambda _: contextlib.nullcontext(control))
         sidecar.StatusFollower("socket", listener.report, listener.warn).once()
         return control.requests, listener.mock_calls
 

@@ -12,7 +12,7 @@ import pytest
 
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sidecar import client as sidecar
-from carp_agent.sidecar.client import ControlConnection, StatusFollower
+from carp_agent.sidecar.client import SidecarConnection, StatusFollower
 from unit.agent.fake_sidecar import FakeSidecar
 from unit.agent.tls_server import DEADLINE_S, wait_for
 
@@ -181,7 +181,7 @@ def test_a_response_that_arrives_in_pieces_is_joined(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as listening:
         listening.bind(str(path))
         listening.listen()
-        with ControlConnection(str(path)) as control:
+        with SidecarConnection(str(path)) as control:
             server, _ = listening.accept()
             with server:
                 server.sendall(b'{"a":1}\n{"b"')

@@ -71,7 +71,7 @@ def wire(monkeypatch):
     made.http.getresponse.return_value = made.response
     monkeypatch.setattr(socket, "create_connection", made.connect)
     monkeypatch.setattr(kubeapi, "HTTPSConnection", lambda host, port, **_: {("api.test", 443): made.http}[host, port])
-    made.connection = kubeapi.Connection(made.server, made.health, "agent/1")
+    made.connection = kubeapi.ApiConnection(made.server, made.health, "agent/1")
     return made
 
 

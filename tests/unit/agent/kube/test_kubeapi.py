@@ -14,7 +14,7 @@ import pytest
 
 from carp_agent.errors import ApiError, ResponseTooLarge, UsageError
 from carp_agent.kube import kubeapi
-from carp_agent.kube.kubeapi import ApiHealth, Connection, Server, _describe_error
+from carp_agent.kube.kubeapi import ApiConnection, ApiHealth, Server, _describe_error
 from carp_common.runtime.logs import Log
 from lab.kube.pki import Authority
 from unit.agent.tls_server import (
@@ -44,7 +44,7 @@ class Client:
         self.ca_file = folder / "ca.crt"
         self.ca_file.write_bytes(server.ca.read_bytes())
         files = {"token_file": str(self.token_file), "ca_file": str(self.ca_file)}
-        self.connection = Connection(Server(server.url, **files), self.contact, "test/1")
+        self.connection = ApiConnection(Server(server.url, **files), self.contact, "test/1")
 
     def get(self, path: str = "/x") -> Any:
         return json.loads(self.connection.request("GET", path))
@@ -87,7 +87,7 @@ def test_without_the_cluster_ip_the_agent_connects_to_an_api_server_directly(tmp
         cluster_ip = without_rules.getsockname()
         (tmp_path / "token").write_text(TOKEN)
         api = Server(f"https://127.0.0.1:{cluster_ip[1]}", token_file=str(tmp_path / "token"), ca_file=str(server.ca))
-        connection = Connection(api, ApiHealth(None), "test/1")
+        connection = ApiConnection(api, ApiHealth(None), "test/1")
         with pytest.raises(ApiError, match="Connection refused"):
             connection.request("GET", "/x")
         api.behind_service = {cluster_ip: [("127.0.0.1", server.port)]}

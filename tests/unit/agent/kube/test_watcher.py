@@ -8,7 +8,7 @@ import pytest
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.kube import list_watch
-from carp_agent.kube.kubeapi import ApiHealth, Connection, Server
+from carp_agent.kube.kubeapi import ApiConnection, ApiHealth, Server
 from carp_agent.kube.watcher import Watcher
 from carp_common.runtime.logs import Log
 from unit.agent.fake_api import NODE, NODES, TOKEN, FakeApi, group
@@ -42,7 +42,7 @@ class Followed:
         self._log = log = Log(fd=self.log_file.fileno())
         (folder / "token").write_text(TOKEN)
         server = Server(api.server.url, token_file=str(folder / "token"), ca_file=str(api.server.ca))
-        self.connection = Connection(server, ApiHealth(log), "test/1")
+        self.connection = ApiConnection(server, ApiHealth(log), "test/1")
         self.watcher = Watcher(self.connection, NODE, self.ear, log)
         self._ends = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
