@@ -126,6 +126,17 @@ def test_the_sidecar_does_not_change_a_folder_of_another_user(lab: Lab) -> None:
 
 
 @pytest.mark.usefixtures("real_root")
+def test_a_watcher_learns_of_a_prefix_once_all_its_addresses_are_deprecated(lab):
+    host = lab["a"].namespace
+    host.ip("addr add 2001:db8:a::1/64 dev eth0 nodad", "addr add 2001:db8:a::2/64 dev eth0 nodad preferred_lft 0")
+    member = FedSidecar(lab, lab["a"]).start()
+    assert "deprecated_prefixes" not in member.status()["interfaces"][0]
+    with watching(member) as changes:
+        host.ip("addr change 2001:db8:a::1/64 dev eth0 preferred_lft 0")
+        assert next(changes)["interfaces"][0]["deprecated_prefixes"] == ["2001:db8:a::/64"]
+
+
+@pytest.mark.usefixtures("real_root")
 @pytest.mark.slow
 def test_a_watcher_learns_of_interfaces_once_a_second(lab: Lab) -> None:
     member = FedSidecar(lab, lab["a"]).start()

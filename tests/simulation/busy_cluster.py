@@ -148,7 +148,7 @@ class BusyCluster(ServiceWorld):
     def _start_pod(self, monkeypatch, number, is_old, marks_pods):
         pod = Pod(self, number, is_old=is_old)
         with monkeypatch.context() as patch:
-            for part in ("Inbox", "Watcher", "Connection"):
+            for part in ("Inbox", "Watcher", "ApiConnection"):
                 patch.setattr(agent, part, lambda *_: pod)
             patch.setattr(agent, "ApiProbe", lambda *_: pod.probe)
             patch.setattr(agent, "Options", partial(agent.Options, detour_always_probe=marks_pods))

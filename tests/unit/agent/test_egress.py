@@ -53,6 +53,11 @@ def test_a_family_without_an_address_has_an_entry_if_it_has_destinations(address
     assert [(one.address, one.pods) for one in egress_entries(services, slices)] == expected
 
 
+def test_an_address_in_a_former_prefix_is_no_source():
+    entries = egress_entries({"default/web": granted("10.77.0.100", "2001:db8:b::53", "2001:db8:a::53")}, [])
+    assert [one.address for one in entries] == ["10.77.0.100", "2001:db8:b::53"]
+
+
 def test_the_oldest_service_comes_first_and_each_knows_all_ports_at_its_address():
     older = granted("10.77.0.100", created="2026-01-01T00:00:00Z", ports=[{"port": 40000}])
     entries = egress_entries({"default/a": granted("10.77.0.100"), "default/b": older}, [])

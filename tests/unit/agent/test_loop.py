@@ -36,7 +36,7 @@ PARTS = {
     "Departure": {"is_uninstalled.return_value": False},
     "ConntrackTable": {},
     "Configurator": {"key_chain": SimpleNamespace(public_key="public")},
-    "Connection": {},
+    "ApiConnection": {},
 }
 """The classes that do I/O, and the attributes that the loop reads."""
 NODE = watched_node("a", "uid", 1, {"groups": [{"name": "intranet"}]}, {})
@@ -60,7 +60,7 @@ class Pod(Inbox):
             monkeypatch.setattr(agent, name, getattr(self, name))
         self.apply = self.Configurator.return_value.apply
         self.apply.return_value = Outcome(reloaded=True)
-        self.request = self.Connection.return_value.request
+        self.request = self.ApiConnection.return_value.request
         monkeypatch.setattr(agent, "time", SimpleNamespace(monotonic=lambda: self.now, time=lambda: self.now))
         monkeypatch.setattr(agent, "Inbox", lambda: self)
         monkeypatch.setattr(agent, "sidecar", self.control)
@@ -133,7 +133,7 @@ def test_each_option_reaches_the_parts_that_need_it(make, tmp_path):
     pod = make(
         detour_folder="detour", detour_cluster_ips=True, detour_always_probe=True, daemon_set="d/s", kube_proxy_port=7
     )
-    log, view, connection = pod.log, pod.ViewFile.return_value, pod.Connection.return_value
+    log, view, connection = pod.log, pod.ViewFile.return_value, pod.ApiConnection.return_value
     connect, folder = pod.ViewFile.call_args.args[2], {"sidecar_folder": str(tmp_path)}
     assert pod.ViewFile.call_args == call(
         "detour",
@@ -161,9 +161,9 @@ def test_each_option_reaches_the_parts_that_need_it(make, tmp_path):
 
 
 def test_the_watches_of_the_view_do_not_count_towards_the_health_of_the_api_server(pod):
-    assert pod.Connection.call_args == call("server", pod.stats.contact, f"carp-agent/{__version__}")
+    assert pod.ApiConnection.call_args == call("server", pod.stats.contact, f"carp-agent/{__version__}")
     pod.ViewFile.call_args.args[2]()
-    server, health, user_agent = pod.Connection.call_args.args
+    server, health, user_agent = pod.ApiConnection.call_args.args
     assert (server, user_agent) == ("server", f"carp-agent/{__version__}")
     health.note("get", 500)
     assert not pod.log.warning.called

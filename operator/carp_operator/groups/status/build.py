@@ -18,6 +18,7 @@ from carp_common.objects.group import (
     Outage,
     Summary,
 )
+from carp_common.objects.prefix import NO_PREFIX
 from carp_operator.api.conditions import Condition, storable_text
 from carp_operator.api.reasons import ConditionType, Reason
 from carp_operator.groups.plan.spec_warnings import has_unchecked_api_address
@@ -74,7 +75,7 @@ def build_status(given: StatusInput, time: str, outages: Sequence[Outage] = ()) 
         vhid=running["vhid"] if running else before.vhid,
         advertisement_interval=running.get("advertisementInterval", ""),
         addresses=addresses,
-        prefix=group.prefix,
+        prefix=group.prefix if group.suffixes else NO_PREFIX,
         master=Master(master, report.since, report.interface) if report else None,
         successor=best,
         transitions=before.transitions + has_new_master,

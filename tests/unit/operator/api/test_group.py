@@ -41,7 +41,7 @@ def test_addresses_alone_make_a_group() -> None:
     addresses = (ip_address("10.0.0.1"),)
     config = GroupConfig(name="web", vhid=1, addresses=addresses, advertisement_interval_s=0.2, authentication=ANY)
     assert read_group(body) == CarpGroup(
-        name="web", uid="1", generation=0, created="", addresses=addresses, config=config
+        name="web", uid="1", generation=0, created="", addresses=addresses, written_addresses=addresses, config=config
     )
 
 

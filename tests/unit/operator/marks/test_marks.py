@@ -38,7 +38,7 @@ class Cluster:
         for voter in voters:
             self.votes[voter] = votes_of(read_carp_node({"metadata": {"name": voter}, "status": {"detour": detour}}))
 
-    def judge(self):
+    def evaluate(self):
         return self.silences.evaluate(Quorum(self.ready, self.votes), self.now_s, EPOCH_S + self.now_s)
 
     def living(self):
