@@ -97,7 +97,7 @@ def _change(service: Service, assignment: Assignment, pools: Pools, *, is_cluste
     if problem and (service.addresses or not is_cluster):
         outcome = "would not get what it asks for" if service.addresses else "would get no address"
         return f"{outcome}: {problem.message}"
-    return assignment.remark.message if assignment.remark else ""
+    return assignment.warning.message if assignment.warning else ""
 
 
 def _why_moved(service: Service, lost: Sequence[Address], pools: Pools) -> str:
