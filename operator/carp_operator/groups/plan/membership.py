@@ -14,6 +14,7 @@ from carp_common.documents.group_entry import GroupEntry
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.node import CarpNode, Interface, Node
 from carp_operator.api.reasons import Reason
+from carp_operator.api.suffixes import read_prefixes
 from carp_operator.groups.plan.networks import (
     find_interface,
     placement_of,
@@ -155,12 +156,22 @@ def _evaluate(group: CarpGroup, world: World, name: str) -> Interface | _Ineligi
                 return None
             consequence = why_node_address_is_needed(group)
             return _Ineligible(f"without an address on {unaddressed.name}, so {consequence}")
-    if runs_here(group, entry):
+    if runs_here(group, entry) and not _is_in_former_prefix(group, world):
         # The node stays a member, because its interface or its report may come back.
         return None
     if carp_node and carp_node.reported:
         return _missing_interface(group, world.nodes[name], carp_node)
     return _Ineligible(_NOT_REPORTING)
+
+
+def _is_in_former_prefix(group: CarpGroup, world: World) -> bool:
+    """Return whether a pool has left the IPv6 prefix of its group.
+
+    A node that has rebooted since then does not get that prefix again.
+    """
+    pool = world.pools.get(group.made.pool) if group.made else None
+    former = read_prefixes(pool.prefix.former) if pool else ()
+    return any(group.addresses[0] in prefix for prefix in former)
 
 
 def runs_here(group: CarpGroup, entry: GroupEntry | None) -> bool:

@@ -67,6 +67,13 @@ def test_each_address_keeps_its_suffix_and_the_old_one_answers_while_its_prefix_
     assert world.objects[Kind.POOL]["lan"]["status"]["outsideCount"] == 0
 
 
+@pytest.mark.parametrize("order", ["abc", "bca"])
+def test_a_node_that_has_rebooted_is_no_longer_expected_to_serve_the_former_prefix(world, order):
+    for name in order:
+        advertise(world, B, deprecated=[A] * (name != "a"), to=name)
+    assert (world.serving(f"{A}1053"), world.serving(f"{B}1053")) == (list("bc"), list("abc"))
+
+
 def test_a_prefix_that_is_replaced_at_once_is_followed(world):
     advertise(world, B)
     assert (world.addresses("web"), world.addresses("fixed")) == ([WEB, f"{B}1041"], [f"{B}1053"])
