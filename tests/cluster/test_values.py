@@ -85,7 +85,7 @@ def test_an_upgrade_from_the_chart_without_these_values_and_a_renumbering(empty,
     result = f"default/web: {OTHER_ADDRESS} (was {ADDRESS})"
     assert kubectl_carp(empty, "reassign", "--all", "--dry-run") == f"{result} (dry run)\n"
     assert assigned(empty.api) == [ADDRESS]
-    assert kubectl_carp(empty, "reassign", "--all", "--timeout", "60") == f"{result}\n"
+    assert kubectl_carp(empty, "reassign", "--all", "--timeout", "60s") == f"{result}\n"
 
     empty.helm("rollback", RELEASE, "1", "--namespace", NAMESPACE)
     assert empty.api.get(POOL, "lan")["spec"]["addresses"] == [OTHER_ADDRESS]

@@ -18,6 +18,7 @@ from carp_operator.services.ownership import own_groups
 from carp_operator.services.pools import Pools
 from carp_operator.services.probes import read_results
 from carp_operator.services.records import AddressRecords
+from carp_operator.services.renumbering import follow_prefixes
 from carp_operator.services.statuses import status_write
 from carp_operator.services.subnets import Subnets
 
@@ -36,7 +37,7 @@ def preview_reassignment(world: World, keys: Collection[str], now: float) -> dic
         key: replace(service, condition=request) if key in keys else service
         for key, service in world.services.items()
     }
-    world = replace(world, services=services)
+    world = follow_prefixes(replace(world, services=services))
     # The operator's condition on a Service without a class shows that it serves such Services.
     classes = {LOAD_BALANCER_CLASS}
     classes |= {service.load_balancer_class for service in services.values() if service.condition}

@@ -104,3 +104,22 @@ def test_a_dry_run_fails_if_it_may_not_read_what_the_operator_reads():
     code, out, err = run(api, "reassign", "--all", "--dry-run")
     assert (code, out) == (1, "")
     assert "namespaces" in err
+
+
+def test_an_address_that_follows_the_prefix_is_not_outside_and_stays_in_a_dry_run():
+    def advertise(prefix, *deprecated):
+        for agent in cluster.agents.values():
+            agent.use_prefixes(prefix, deprecated=deprecated)
+        cluster.settle()
+        cluster.rest()
+
+    cluster = ServiceWorld()
+    advertise("2001:db8:a::")
+    cluster.pool("lan", "::1000-::10ff")
+    cluster.service("web", annotations={"kubecarp.io/addresses": "::1053"}, ipFamilies=["IPv6"])
+    cluster.rest()
+    result = "default/web: 2001:db8:a::1053, as before, because it asks for this address (dry run)\n"
+    assert run(api_of(cluster), "reassign", "default/web", "--dry-run") == (0, result, "")
+    advertise("2001:db8:b::", "2001:db8:a::")
+    assert cluster.addresses("web") == ["2001:db8:b::1053", "2001:db8:a::1053"]
+    assert "outside" not in run(api_of(cluster), "status")[1]
