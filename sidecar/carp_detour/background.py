@@ -63,7 +63,7 @@ class BackgroundJob:
 class BackgroundParts:
     """Runs several features of the detour, each a ``Part``, in one background thread.
 
-    This object is itself a ``Part``. Its ``renew`` calls each feature's ``update``, so that method
+    This object is itself a ``Part``. Its ``tick`` calls each feature's ``update``, so that method
     also has to renew the timeouts of the feature's nftables rules.
     """
 
@@ -77,7 +77,7 @@ class BackgroundParts:
         self._inputs = view, snapshot
         self._job.request()
 
-    def renew(self) -> None:
+    def tick(self) -> None:
         """Have the thread update each feature again, which renews the timeouts of its rules."""
         self._job.request()
 

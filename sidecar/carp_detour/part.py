@@ -6,15 +6,15 @@ from carp_common.documents.detour_view import View
 from carp_common.objects.detour_report import DetourReport
 from carp_detour.liveness.snapshot import HostSnapshot
 
-RENEW_S = 1.0
-"""How often the loop calls ``Part.renew``."""
+TICK_S = 1.0
+"""How often the loop calls ``Part.tick``."""
 
 
 class Part(Protocol):
     """One feature of the detour, driven by ``DetourLoop``.
 
     If a method raises, the status shows the error, and the loop calls ``update`` again after
-    ``RENEW_S``. The other parts are not affected.
+    ``TICK_S``. The other parts are not affected.
     """
 
     def update(self, view: View, snapshot: HostSnapshot) -> None:
@@ -23,16 +23,16 @@ class Part(Protocol):
         If the view has not changed, it is the same object as in the last call.
         """
 
-    def renew(self) -> None:
+    def tick(self) -> None:
         """Restart the timeout (the lease) after which the kernel stops applying the rules.
 
-        Once ``update`` has succeeded, this is called every ``RENEW_S``, unless the part
+        Once ``update`` has succeeded, this is called every ``TICK_S``, unless the part
         ``is_idle`` and the kernel has reported no change.
         """
 
     @property
     def is_idle(self) -> bool:
-        """Whether ``renew`` has nothing to do as long as nftables and the network stay as they are.
+        """Whether ``tick`` has nothing to do as long as nftables and the network stay as they are.
 
         A part is not idle while it has a lease or a timer.
         """

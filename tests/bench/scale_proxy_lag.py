@@ -27,7 +27,7 @@ def main(folder, count):
             parts.append(ProxyLag())
         for part in parts:
             part.update(view, None)
-            part.renew()
+            part.tick()
         files.replace(str(folder / STATUS_FILE), json.dumps([part.status() for part in parts]).encode())
         time.sleep(1)
 

@@ -232,11 +232,11 @@ def test_the_rules_expire_come_back_and_are_removed_by_a_successor(node, monkeyp
     monkeypatch.setattr(translation_rules, "LEASE_S", 2)
     node.update(frontends())
     wait_until(lambda: node.ask(VIP[4])[0] == node.ask(VIP[6])[0] == "b", WAIT_S, "the lease ends", every_s=0.2)
-    node.namespace.call(node.translator.renew)
+    node.namespace.call(node.translator.tick)
     assert node.ask(VIP[4])[0] == node.ask(VIP[6])[0] == "c"
     node.namespace.call(Translator().close, None)
     assert not node.has_table()
-    node.namespace.call(node.translator.renew)
+    node.namespace.call(node.translator.tick)
     assert node.ask(VIP[4])[0] == "c"
 
 

@@ -8,7 +8,7 @@ import math
 from functools import partial
 
 from carp_protocol.election.timing import HANDOVER_LIMIT_S, PARKED_S
-from carp_sidecar.fencing.rules import END_HOLD, HANDOVER, HOLD, OPEN, Tables
+from carp_sidecar.fencing.rules import ALLOW_RESETS, DROP_RESETS, ENDLESS, HANDOVER, Tables
 
 HANDOVER_S = 1.25 * HANDOVER_LIMIT_S
 
@@ -45,7 +45,7 @@ class Nftables:
         self._groups = {address: group.number for group in groups for address in group.addresses}
         self._lengths = {group.lease_ms for group in groups}
         for group in groups:
-            self.renew(group.number, group.lease_ms if group.number in masters else OPEN)
+            self.renew(group.number, group.lease_ms if group.number in masters else ENDLESS)
         return 0
 
     def park(self, group):
@@ -64,11 +64,11 @@ class Nftables:
 
         No rule matches a length that the tables do not know.
         """
-        if self._groups is not None and length_ms in (HOLD, END_HOLD):
-            (self._holding.add if length_ms == HOLD else self._holding.discard)(number)
-        if self._groups is None or length_ms not in (OPEN, HANDOVER, *self._lengths):
+        if self._groups is not None and length_ms in (DROP_RESETS, ALLOW_RESETS):
+            (self._holding.add if length_ms == DROP_RESETS else self._holding.discard)(number)
+        if self._groups is None or length_ms not in (ENDLESS, HANDOVER, *self._lengths):
             return
-        lasts_s = {OPEN: math.inf, HANDOVER: HANDOVER_S}.get(length_ms, length_ms / 1000)
+        lasts_s = {ENDLESS: math.inf, HANDOVER: HANDOVER_S}.get(length_ms, length_ms / 1000)
         self._set(self._leases, number, lasts_s)
         self._set(self._handovers, number, HANDOVER_S if length_ms == HANDOVER else 0)
 

@@ -28,7 +28,7 @@ from carp_agent.apply.sealed_keys import KeyChain
 from carp_agent.carpnode import CarpNode
 from carp_agent.errors import BadResponse, SidecarGone, SidecarRefused
 from carp_agent.sidecar import client as sidecar
-from carp_common.runtime.atomic_files import draft_of
+from carp_common.runtime.atomic_files import temp_path_of
 from carp_common.runtime.times import read_time
 from carp_common.status.sidecar import ConfigStatus
 from carp_protocol.errors import group_place
@@ -70,7 +70,7 @@ class Configurator:
         """Delete the configuration and the private key from the node. Raises OSError."""
         for path in (Path(self._path), self._private_key):
             path.unlink(missing_ok=True)
-            draft_of(path).unlink(missing_ok=True)
+            temp_path_of(path).unlink(missing_ok=True)
         files.sync_folder(self._path)
 
     def apply(self, node: CarpNode | None, running: ConfigStatus | None) -> Outcome:

@@ -122,7 +122,8 @@ class Pacer:
             )
         if self._timeouts:
             return self._slot_at
-        if heartbeat_at <= self._failed_at <= self._api_returned_at:
+        heartbeat_failed_in_outage = heartbeat_at <= self._failed_at <= self._api_returned_at
+        if heartbeat_failed_in_outage:
             wait_s = _OVERDUE_FACTOR * (self._api_returned_at - heartbeat_at)
             return self._api_returned_at + wait_s if wait_s < period_s else self._slot_at
         delay_s = max(0.0, self._failed_at - heartbeat_at)

@@ -14,25 +14,25 @@ def replace_file(
     mode: int = 0o600,
     for_group: bool = False,
     durable: bool = True,
-    own_draft: Path | None = None,
+    private_temp_path: Path | None = None,
 ) -> None:
     """Write ``data`` to a temporary file, and rename that file to ``path``.
 
     With ``for_group``, the Unix group of this process may read the file, whatever the umask is.
     With ``durable``, the data is synced first, so that even a power cut leaves no partial file.
-    ``own_draft`` sets the path of the temporary file. It must be in a directory to which no other
-    user can write.
+    ``private_temp_path`` sets the path of the temporary file. It must be in a directory to which no
+    other user can write.
 
     Raises OSError, in which case the old file is unchanged.
     """
-    if own_draft is None:
+    if private_temp_path is None:
         # Another user may have put a symlink at the temporary path, so we write only to a file that
         # we have just created.
-        temporary = draft_of(path)
+        temporary = temp_path_of(path)
         temporary.unlink(missing_ok=True)
         flags = os.O_EXCL
     else:
-        temporary = own_draft
+        temporary = private_temp_path
         flags = os.O_TRUNC
     descriptor = os.open(temporary, os.O_CREAT | os.O_WRONLY | os.O_CLOEXEC | flags, mode)
     try:
@@ -52,7 +52,7 @@ def replace_file(
         raise
 
 
-def draft_of(path: Path) -> Path:
+def temp_path_of(path: Path) -> Path:
     """Return the temporary file of ``replace_file``, which a crash may leave behind."""
     return path.with_name(f".{path.name}.new")
 

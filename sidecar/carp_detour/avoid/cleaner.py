@@ -33,10 +33,10 @@ class ConnectionCleaner:
         return lost
 
     def update(self, view: View, snapshot: HostSnapshot) -> None:  # noqa: ARG002
-        """Do the same as ``renew``, because the plan has all inputs."""
-        self.renew()
+        """Do the same as ``tick``, because the plan has all inputs."""
+        self.tick()
 
-    def renew(self) -> None:
+    def tick(self) -> None:
         """Delete the entries of the targets that are new in the plan."""
         plan, view = self._applied()
         before = self._cleaned

@@ -45,7 +45,7 @@ class ProxyLag:
         self._overdue = self._overdue.intersection(kept)
         self._services = services
 
-    def renew(self) -> None:
+    def tick(self) -> None:
         """Evaluate the last search, and start the next one if that is due."""
         now = time.monotonic()
         if not (self._view.is_current and self._view.is_followed):
@@ -93,6 +93,7 @@ def _expected_pods(view: View) -> dict[bytes, str]:
         pods = [
             pod for pod in frontend.endpoints if pod.host == view.node or not frontend.policy_local
         ]
+        # kube-proxy prefers near pods. Terminating ones are never expected, even as the last.
         best_rank = min([Rank.READY, *(pod.rank for pod in pods)])
         services |= {pod.address: frontend.service for pod in pods if pod.rank is best_rank}
     return services

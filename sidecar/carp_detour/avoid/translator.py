@@ -66,9 +66,9 @@ class Translator:
         """Apply a new view or new states of the hosts."""
         self._view = view
         self._snapshot = snapshot
-        self.renew()
+        self.tick()
 
-    def renew(self) -> None:
+    def tick(self) -> None:
         """Plan again, and update or renew the rules."""
         now = time.monotonic()
         if result := self._proxy.poll(self.plan.dropped, now):
@@ -77,7 +77,7 @@ class Translator:
         self._write(plan.translated, plan.unbound)
         self._applied = plan, self._view
         if self._cleans:
-            self.cleaner.renew()
+            self.cleaner.tick()
 
     @property
     def is_idle(self) -> bool:

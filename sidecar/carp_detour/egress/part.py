@@ -39,7 +39,7 @@ from carp_detour.kernel.features import Feature, Features
 from carp_detour.kernel.proxy import runs_cilium
 from carp_detour.kernel.table import KernelTable
 from carp_detour.liveness.snapshot import HostSnapshot
-from carp_detour.part import RENEW_S
+from carp_detour.part import TICK_S
 from carp_detour.worker import Worker
 
 _CILIUM = (
@@ -84,12 +84,12 @@ class EgressPart:
         self._inputs = view, plan_families(view)
         self._worker.wake()
 
-    def renew(self) -> None:
+    def tick(self) -> None:
         """Do nothing. The egress thread renews the timeouts of its rules on its own timer."""
 
     @property
     def is_idle(self) -> bool:
-        """True, because ``renew`` does nothing."""
+        """True, because ``tick`` does nothing."""
         return True
 
     def status(self) -> DetourReport:
@@ -146,7 +146,7 @@ class EgressPart:
             except Exception as error:  # noqa: BLE001 - the next step tries again
                 problems.append(f"egress does not work: {error}")
                 table.refuse(plans[family].translations if family in plans else [], str(error))
-                waits_s.append(RENEW_S)
+                waits_s.append(TICK_S)
         with contextlib.suppress(OSError):  # The tables have reported the same error.
             addresses = (one for _, one in self._kernel.local_addresses())
             self._own_addresses = own_addresses(view, addresses)

@@ -27,7 +27,7 @@ from carp_detour.kernel.table import KernelTable
 from carp_detour.kernel.uplink import Uplink
 from carp_detour.liveness import claims, probe_rules
 from carp_detour.liveness.snapshot import HostSnapshot
-from carp_detour.part import RENEW_S
+from carp_detour.part import TICK_S
 from carp_detour.worker import Worker
 
 _LISTEN_S = 0.9
@@ -83,7 +83,7 @@ class Drainer:
         if is_first:
             threading.Thread(target=self._watch_addresses, name="addresses", daemon=True).start()
 
-    def renew(self) -> None:
+    def tick(self) -> None:
         """Wake the thread, which renews the rules."""
         self._worker.wake()
 
@@ -142,7 +142,7 @@ class Drainer:
         The other nodes must learn that a new master accepts connections before that master can hand
         over or die.
         """
-        # If this fails, the periodic ``renew`` still notices the change within a second.
+        # If this fails, the periodic ``tick`` still notices the change within a second.
         with contextlib.suppress(OSError):
             for _ in self._kernel.address_changes():
                 self._worker.wake()
@@ -335,7 +335,7 @@ class _RingTable:
 
         Any port of a Service will do for the test.
         """
-        self._test_firewall_at = now + RENEW_S / 2
+        self._test_firewall_at = now + TICK_S / 2
         without_ports = min(ring.services), 0, 0
         address, _, port = min(ring.ports, default=without_ports)
         segments.send(

@@ -63,9 +63,9 @@ class Resetter:
             self._watched = frozenset(
                 [*map(packed, view.addresses), *(frontend.address for frontend in view.frontends)]
             )
-        self.renew()
+        self.tick()
 
-    def renew(self) -> None:
+    def tick(self) -> None:
         """Bring the rules of both address families up to date."""
         problems = []
         lost = self._lost_connections()

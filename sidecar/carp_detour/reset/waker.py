@@ -55,7 +55,7 @@ class Waker:
         self._inputs = view, snapshot
         self._worker.wake()
 
-    def renew(self) -> None:
+    def tick(self) -> None:
         """Let the thread look at the ring again."""
         self._worker.wake()
 

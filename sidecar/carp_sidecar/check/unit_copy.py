@@ -27,7 +27,12 @@ _LIFE_CYCLE = re.compile(
 
 With RuntimeDirectory, for example, its end would remove the control socket of the running daemon.
 """
-_SURROUNDINGS = ("Environment", "PassEnvironment", "UnsetEnvironment", "NetworkNamespacePath")
+_ENVIRONMENT_SETTINGS = (
+    "Environment",
+    "PassEnvironment",
+    "UnsetEnvironment",
+    "NetworkNamespacePath",
+)
 """The settings that matter to a command, but are no restrictions."""
 
 
@@ -61,7 +66,7 @@ def inherited_settings(unit_text: str) -> list[str]:
 
 def without_restrictions(settings: Sequence[str]) -> list[str]:
     """Return the settings with which a command has the same environment, but all rights."""
-    return [line for line in settings if line.startswith(_SURROUNDINGS)]
+    return [line for line in settings if line.startswith(_ENVIRONMENT_SETTINGS)]
 
 
 def run_in_unit(settings: Sequence[str], command: Sequence[str], timeout_s: float) -> Outcome:

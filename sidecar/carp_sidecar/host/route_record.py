@@ -85,7 +85,7 @@ class RouteRecord:
                     content,
                     mode=0o644,
                     durable=False,
-                    own_draft=self._path.with_suffix(".new"),
+                    private_temp_path=self._path.with_suffix(".new"),
                 )
             else:
                 self._path.unlink(missing_ok=True)

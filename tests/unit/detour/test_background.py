@@ -60,7 +60,7 @@ def test_the_loop_gets_the_error_of_a_part_until_it_ends_and_the_next_part_runs(
 
     def error():
         try:
-            background.renew()
+            background.tick()
         except OSError as error:
             return str(error)
 

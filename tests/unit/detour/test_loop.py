@@ -27,8 +27,8 @@ class Part:
         if self.calls.count("update") <= self._failures:
             raise OSError(errno.ENOBUFS, "No buffer space available")
 
-    def renew(self):
-        self.calls.append("renew")
+    def tick(self):
+        self.calls.append("tick")
 
     def status(self):
         return NO_DETOUR
@@ -55,8 +55,8 @@ def test_a_change_that_fails_is_repeated_and_reported_until_it_works_and_other_p
     detour = loop.DetourLoop(tmp_path, [failing, working], Log("error"))
     problems = [status_after_a_renewal(detour, tmp_path).get("problems") for _ in range(3)]
     assert problems == [["changing the rules failed: No buffer space available"], None, None]
-    assert failing.calls == ["update", "update", "update", "renew"]
-    assert working.calls == ["update", "renew", "renew", "renew"]
+    assert failing.calls == ["update", "update", "update", "tick"]
+    assert working.calls == ["update", "tick", "tick", "tick"]
 
 
 @pytest.mark.parametrize("missed_writes, is_active", [(2, True), (5, False)])
@@ -81,7 +81,7 @@ def test_an_idle_part_is_renewed_only_after_a_change_in_the_kernel(tmp_path):
     assert part.calls == ["update"]
     loop.LINUX.watch().take = lambda: True
     status_after_a_renewal(detour, tmp_path)
-    assert part.calls == ["update", "renew"]
+    assert part.calls == ["update", "tick"]
 
 
 def test_an_unchanged_status_gets_a_new_time_and_a_deleted_one_is_written_again(tmp_path):

@@ -112,11 +112,11 @@ def test_a_table_is_written_once_again_after_a_flush_and_is_removed_at_the_end(t
     part = make(tables.kernel())
     part.update(VIEW, snapshot)
     writes = tables.writes[name]
-    part.renew()
+    part.tick()
     assert tables.writes[name] == writes > 0
     del tables.handles[name]
-    part.renew()
-    part.renew()
+    part.tick()
+    part.tick()
     assert tables.writes[name] == 2 * writes
     part.close(VIEW)
     assert not tables.handles
@@ -135,7 +135,7 @@ def test_a_write_that_the_kernel_refuses_is_reported_and_repeated(tables):
     part.update(VIEW, HEALTHY)
     assert "Operation not permitted" in write(part.status())["problems"][0]
     tables.error = None
-    part.renew()
+    part.tick()
     assert (write(part.status()), set(tables.handles)) == ({}, {"waiting"})
 
 

@@ -38,7 +38,7 @@ class Proxy(Node):
         view = decode_untrusted(encode(View("a", frontends=(web,), **fields)))
         self.part.update(view._replace(draining_families=draining_families), alive())
         self.run(seconds)
-        self.part.renew()
+        self.part.tick()
         return write(self.part.status()).get("outdatedProxy", "")
 
 

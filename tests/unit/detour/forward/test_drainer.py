@@ -54,10 +54,10 @@ class RingNode(Node):
         self.part.update(view, snapshot or peer_claims())
         self.run(seconds)
 
-    def renew(self, times=1):
+    def tick(self, times=1):
         for _ in range(times):
             self.run(1)
-            self.part.renew()
+            self.part.tick()
             self.run()
 
     def claims(self, size=4):
@@ -83,14 +83,14 @@ def test_the_thread_sleeps_until_the_next_renewal_which_writes_nothing(node):
     node.renewals.clear()
     node.run(10)
     assert node.renewals == []
-    node.renew()
+    node.tick()
     assert (node.netfilter.commits, set(node.renewals)) == (commits, {(b"carp-rng", 4)})
 
 
 def test_the_hold_for_a_silent_node_is_renewed(node):
     silent = peer_claims(VIP)._replace(hosts={"b": HostStatus(HostState.SILENT, Silence.MISSING)})
     node.show(snapshot=silent)
-    node.renew()
+    node.tick()
     assert set(node.netfilter.table("older").sets["awaited"]) == {packed(VIP)}
     assert ((b"carp-awt", 4) in node.renewals, write(node.part.status())["neighbors"]) == (True, [])
 
@@ -101,10 +101,10 @@ def test_a_node_claims_an_address_until_its_last_connection_has_ended(node):
     node.show()
     assert (node.claims(), write(node.part.status())["hasAddresses"]) == (claims([VIP], [VIP]), True)
     node.remove_address(VIP)
-    node.renew(4)
+    node.tick(4)
     assert (node.claims(), write(node.part.status())["olderConnections"]) == (claims([VIP]), 1)
     node.connections.clear()
-    node.renew(2)
+    node.tick(2)
     assert (node.claims(), write(node.part.status())["olderConnections"]) == (Claims(), 0)
 
 
@@ -118,7 +118,7 @@ def test_a_new_master_writes_its_claim_before_it_counts(node, monkeypatch):
     )
     node.remove_address(VIP6)
     node.add_address(VIP)
-    node.renew()
+    node.tick()
     assert claimed_at_count == [claims([VIP], [VIP])]
 
 
@@ -148,7 +148,7 @@ def test_the_ring_follows_the_claims_of_other_nodes_and_goes_with_the_last_addre
 def test_each_renewal_tests_the_firewall_once_with_a_segment_for_the_neighbor(node, frontends, port):
     node.show(VIEW._replace(frontends=frontends))
     node.packets.clear()
-    node.renew(3)
+    node.tick(3)
     assert [(packet[16:20], packet[22:24], via) for packet, via in node.packets] == [
         (packed(VIP), port.to_bytes(2), PEER[0])
     ] * 3
@@ -157,7 +157,7 @@ def test_each_renewal_tests_the_firewall_once_with_a_segment_for_the_neighbor(no
 def test_the_warning_about_a_filtered_node_comes_and_goes_and_is_given_once_for_both_families(node):
     filtered = peer_claims(VIP, VIP6, reached=frozenset(), filtered=frozenset(PEER))
     node.show(DUAL_STACK, filtered)
-    node.renew()
+    node.tick()
     (warning,) = write(node.part.status())["handoverWarnings"]
     assert ("connections of b are reset" in warning, node.part.status().problems) == (True, ())
     node.show(DUAL_STACK, peer_claims(VIP, VIP6))
@@ -204,6 +204,6 @@ def test_a_kernel_without_conntrack_labels_gets_the_other_rules(node, monkeypatc
 
     monkeypatch.setattr(node.netfilter, "commit", refuse_labels)
     node.show(VIEW._replace(spread=(Spread((VIP,), ("a", "b")),)))
-    node.renew(3)
+    node.tick(3)
     assert node.part.status().problems == ()
     assert [bool(ring.spread) for ring, *_ in node.written] == [has_labels]

@@ -81,7 +81,7 @@ def test_a_backup_has_the_rules_and_reports_as_soon_as_it_is_master(master):
     master.show(frontend())
     assert (set(master.owners(frontend())), write(master.part.status())) == (set("abc"), {})
     master.add_address(VIP)
-    master.part.renew()
+    master.part.tick()
     assert master.report["addresses"] == [VIP]
 
 
@@ -89,7 +89,7 @@ def test_a_renewal_extends_the_leases_of_the_families_in_use_without_a_transacti
     master.show(frontend(address=VIP6))
     commits = master.netfilter.commits
     master.renewals.clear()
-    master.part.renew()
+    master.part.tick()
     assert (master.netfilter.commits, master.renewals) == (commits, [(b"kubecarp", 6), (b"carp-own", 6)])
 
 
@@ -97,7 +97,7 @@ def test_the_rules_are_complete_after_another_program_has_removed_them(master):
     master.show(frontend())
     before = master.owners(frontend())
     master.netfilter.tables.clear()
-    master.part.renew()
+    master.part.tick()
     assert master.owners(frontend()) == before
 
 
@@ -286,7 +286,7 @@ def test_a_kernel_without_dup_forwards_through_one_chain_for_each_node(master):
         table, _ = master.chain(frontend())
         assert len(table.chains[f"to-{packed(NODES['c'][0]).hex()}"]) == 1
         master.netfilter.tables.clear()
-        master.part.renew()
+        master.part.tick()
 
 
 @pytest.mark.parametrize(
@@ -306,7 +306,7 @@ def test_the_lease_of_the_own_pods_is_renewed_by_a_transaction_if_no_datagram_ca
     master.show(frontend())
     commits = master.netfilter.commits
     monkeypatch.setattr(own_pods.LEASE.__class__, "_send", lambda lease, _size: lease is not own_pods.LEASE)
-    master.part.renew()
+    master.part.tick()
     assert master.netfilter.commits == commits + 1
 
 
