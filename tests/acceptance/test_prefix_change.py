@@ -166,4 +166,3 @@ def test_the_addresses_follow_the_prefix_and_ipv4_is_not_disturbed(tmp_path, rec
             cluster.wait_ready("after-rollback")
         assert (published(cluster, "fixed")[0], published(cluster, "free")[0]) == (WEB, free)
         assert [len(cluster.holders(address)) for address in (WEB, free, DNS)] == [1, 1, 1]
-        record_property("after_rollback", (published(cluster, "fixed"), cluster.status("dns")))
