@@ -86,6 +86,7 @@ def test_kubectl_gets_a_new_job_for_new_values(helm):
         (lan(addresses=[]), "pools.lan.addresses is empty"),
         (lan(addresses=None), "pools.lan.addresses is missing"),
         (lan(addresses=["192.0.2.300"]), 'pools.lan.addresses[0] is "192.0.2.300", which is no address'),
+        (lan(addresses=["192.0.2.200-300"]), '"192.0.2.200-300", which is no address'),
         (lan(group={"hostPorts": "open"}), 'pools.lan.group.hostPorts is "open": write one of'),
         (lan() | {"loadBalancer": {"enabled": False}}, "pools.lan would have no effect"),
         ({"pools": {"LAN": {"addresses": [RANGE]}}}, "pools.LAN is no valid name"),
@@ -98,6 +99,11 @@ def test_a_typo_is_refused_with_its_place(helm, values, message):
     with pytest.raises(HelmError) as error:
         helm.render(values)
     assert message in str(error.value)
+
+
+def test_each_spelling_of_a_range_is_accepted(helm):
+    ranges = ["192.0.2.200-239", "192.0.2.10 - 19", "192.0.2.64/28", "192.0.2.5", "::1000-::10ff", "2001:db8::/120"]
+    assert find_object(helm.render(lan(addresses=ranges)), "Job")
 
 
 def test_the_examples_are_valid_entries(helm):

@@ -111,7 +111,7 @@ It removes fields that are null, as Helm does elsewhere. The CEL rules are left 
 {{- $byte := `(25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])` -}}
 {{- $address := printf `(%s(\.%s){3}|[0-9a-fA-F]*:[0-9a-fA-F:.]+)` $byte $byte -}}
 {{- range $index, $text := last . -}}
-  {{- if not (regexMatch (printf `^ *%s(/[0-9]{1,3}| *- *%s)? *$` $address $address) $text) -}}
+  {{- if not (regexMatch (printf `^ *%s(/[0-9]{1,3}| *- *(%s|%s))? *$` $address $address $byte) $text) -}}
     {{- fail (printf "%s.addresses[%d] is %q, which is no address. Write it as 192.0.2.10, or in a pool also as 192.0.2.200-192.0.2.209" (first $) $index $text) -}}
   {{- end -}}
 {{- end -}}
