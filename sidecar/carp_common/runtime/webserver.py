@@ -14,6 +14,7 @@ network then cannot block the kubelet's probes.
 
 import contextlib
 import logging
+import re
 import socket
 import threading
 import time
@@ -63,6 +64,7 @@ _ADJUSTMENTS: Mapping[str, Any] = {
 }
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 """For each wildcard address, the loopback address to which the kubelet sends its probes."""
+_HOST_HEADER = re.compile(rb"\r\nhost:[^\r]*", re.IGNORECASE)
 _METHODS = ("GET", "HEAD", "OPTIONS")
 """HAProxy's health check uses OPTIONS by default."""
 OTHER_PATHS = ""
@@ -199,12 +201,11 @@ def _listen(host: str, port: int, *, dual_stack: bool) -> list[socket.socket]:
 
 
 class _Parser(HTTPRequestParser):
-    """Accepts HTTP/1.1 without Host, as load balancers may send it, and turns keep-alive off."""
+    """Ignores Host, which load balancers may omit or get wrong, and turns keep-alive off."""
 
     def parse_header(self, header_plus: bytes) -> None:
-        if b"\nhost:" not in header_plus.lower():
-            header_plus = header_plus.replace(b"\r\n", b"\r\nHost: localhost\r\n", 1)
-        super().parse_header(header_plus)
+        without_host = _HOST_HEADER.sub(b"", header_plus)
+        super().parse_header(without_host.replace(b"\r\n", b"\r\nHost: localhost\r\n", 1))
         self.headers = {**self.headers, "CONNECTION": "close"}
         self.connection_close = True
 

@@ -42,6 +42,8 @@ async def test_each_endpoint_responds() -> None:
         b"OPTIONS /healthz HTTP/1.0\r\n\r\n",
         b"GET /healthz HTTP/1.1\r\n\r\n",
         b"GET /healthz HTTP/1.0\n\n",
+        b"GET /healthz HTTP/1.1\r\nHost: fd00::1:10112\r\nAccept: */*\r\n\r\n",
+        b"GET /healthz HTTP/1.1\r\nHost: x\r\nhost: y\r\n\r\n",
         b"GET /healthz HTTP/1.1\r\nHost:\r\nConnection: keep-alive\r\n\r\n",
         b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\nGET /metrics HTTP/1.1\r\nHost: x\r\n\r\n",
     ],
