@@ -21,7 +21,7 @@ from carp_common.objects.prefix import MAX_PREFIXES, PrefixStatus
 from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.node import Interface
 from carp_operator.api.selector import Selector
-from carp_operator.api.suffixes import Address, read_prefixes
+from carp_operator.api.suffixes import PREFIX_LENGTH, read_prefixes
 from carp_operator.groups.plan.continuity import working_nodes
 from carp_operator.groups.plan.networks import Placement, find_interface
 from carp_operator.groups.world import World
@@ -33,7 +33,17 @@ def group_with_prefix(group: CarpGroup, world: World) -> CarpGroup:
     """Return a group with ``suffixes`` in the prefix that its nodes have now."""
     place = Placement(group.interface, group.interface_pattern, group.whole_addresses)
     interfaces = lan_interfaces(world, group.node_selector, place)
-    return group.with_prefix(choose_prefix(group.prefix, [*interfaces]))
+    return group.with_prefix(choose_prefix(group.prefix, [*interfaces], prefixes_in_use(world)))
+
+
+def prefixes_in_use(world: World) -> Iterator[IPv6Network]:
+    """Yield the prefixes of pools and groups, and then those of Services, which a backup keeps."""
+    yield from read_prefixes(pool.prefix.current for pool in world.pools.values())
+    yield from read_prefixes(one.prefix.current for one in world.groups.values() if one.suffixes)
+    for service in world.services.values():
+        # Further addresses are in former prefixes.
+        for address in [one for one in service.last_addresses if one.version == 6][:1]:
+            yield IPv6Network((int(address), PREFIX_LENGTH), strict=False)
 
 
 def lan_interfaces(world: World, selector: Selector, place: Placement) -> Iterator[Interface]:
@@ -53,11 +63,12 @@ def lan_interfaces(world: World, selector: Selector, place: Placement) -> Iterat
 
 
 def choose_prefix(
-    before: PrefixStatus, interfaces: Sequence[Interface], in_use: Iterable[Address] = ()
+    before: PrefixStatus, interfaces: Sequence[Interface], in_use: Iterable[IPv6Network]
 ) -> PrefixStatus:
     """Return the status that follows ``before``, given one interface of each node.
 
-    The addresses ``in_use`` break a tie between prefixes whose order has been lost in a restore.
+    Prefixes that appear together, as for a new or restored object, have no known order. The current
+    one then counts as the newest, or else the first one that is ``in_use``.
     """
     if not interfaces and before.current:
         return before
@@ -66,14 +77,15 @@ def choose_prefix(
         prefix for one in interfaces for prefix in read_prefixes(one.networks - one.deprecated)
     )
     older = [prefix for prefix in read_prefixes(before.known) if prefix in valid]
-    new = valid.difference(older)
-    used = {prefix for address in in_use for prefix in new if address in prefix}
+    previous = read_prefixes([before.current])
+    new = sorted(valid.difference(older))
+    if len(new) > 1:
+        new = [prefix for prefix in dict.fromkeys([*previous, *in_use, *new]) if prefix in new]
     # The common prefixes come first, so that many stray ones cannot push them out of the status.
-    by_age = [*sorted(new, key=lambda prefix: (prefix not in used, prefix)), *older]
+    by_age = [*new, *older]
     kept = sorted(by_age, key=lambda prefix: -preferring[prefix])[:MAX_PREFIXES]
     known = [prefix for prefix in by_age if prefix in kept]
 
-    previous = read_prefixes([before.current])
     candidates = [prefix for prefix in known if 2 * preferring[prefix] > len(interfaces)]
     if any(map(_is_global, [*previous, *candidates])):
         candidates = list(filter(_is_global, candidates))

@@ -17,7 +17,7 @@ from carp_operator.api.selector import Selector
 from carp_operator.api.service import Service, last_addresses_text
 from carp_operator.api.suffixes import Address, is_suffix, read_prefixes, suffix_of, with_prefix
 from carp_operator.groups.plan.networks import Placement
-from carp_operator.groups.prefixes import choose_prefix, lan_interfaces
+from carp_operator.groups.prefixes import choose_prefix, lan_interfaces, prefixes_in_use
 from carp_operator.groups.world import World
 from carp_operator.services.pools import Pools, address_at
 
@@ -44,8 +44,7 @@ def _follow(pool: CarpPool, world: World) -> CarpPool:
     whole = [address_at([span], 0) for span in pool.written_ranges if not span.lacks_prefix]
     place = Placement(spec.interface.name, spec.interface.pattern, tuple(whole))
     interfaces = lan_interfaces(world, Selector.from_spec(spec.node_selector), place)
-    in_use = (address for service in world.services.values() for address in service.last_addresses)
-    return pool.with_prefix(choose_prefix(pool.prefix, [*interfaces], in_use))
+    return pool.with_prefix(choose_prefix(pool.prefix, [*interfaces], prefixes_in_use(world)))
 
 
 class _Renumberer:

@@ -188,3 +188,43 @@ def test_a_compatible_group_is_refused_a_suffix(world):
     world.apply_group("bsd", "::56", authentication={"mode": "Compatible"})
     world.settle()
     assert "write the whole address" in world.condition("bsd", "Accepted")[2]
+
+
+def test_new_objects_join_the_others_while_a_former_prefix_still_looks_good(world):
+    advertise(world, A, B)
+    world.apply_group("late", "::54")
+    world.pool("late", "::2000-::20ff", autoAssign=False)
+    world.rest()
+    assert prefix_of(world, Kind.GROUP, "late")["current"] == prefix_of(world, name="late")["current"] == f"{B}/64"
+
+
+def test_two_prefixes_that_return_together_renumber_nothing(world):
+    for prefixes in ((A, B), (), (A, B)):
+        advertise(world, *prefixes)
+    assert prefix_of(world)["current"] == prefix_of(world, Kind.GROUP, "dns")["current"] == f"{B}/64"
+
+
+def test_a_backup_from_the_middle_of_a_change_is_restored_in_the_new_prefix(world):
+    advertise(world, A, B)
+    restored = ServiceWorld()
+    advertise(restored, A, B)
+    for kind, body in world.backup(Kind.POOL, Kind.GROUP, Kind.SERVICE):
+        restored.restore(kind, body)
+    restored.rest()
+    assert restored.addresses("web")[:2] == [WEB, f"{B}1041"]
+    assert restored.status("dns")["addresses"] == ["10.77.0.53", f"{B}53"]
+
+
+def test_a_report_about_a_group_does_not_make_it_read_the_prefixes_of_all_nodes_again(world, monkeypatch):
+    monkeypatch.setattr("carp_operator.controller.cache.group_with_prefix", None)
+    world.agents["b"].seen["dns"] = {"transitions": 2}
+    world.settle()
+    assert world.cache.world.carp_nodes["b"].groups["dns"].transitions == 2
+
+
+def test_a_group_follows_the_nodes_that_still_work(world):
+    advertise(world, B, deprecated=[A], to="a")
+    for name in "bc":
+        world.add_node(name, ready=False)
+    world.settle()
+    assert prefix_of(world, Kind.GROUP, "dns")["current"] == f"{B}/64"
