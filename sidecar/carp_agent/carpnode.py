@@ -132,7 +132,7 @@ def _node_untrusted(content: object, name: str, size_bytes: int) -> CarpNode:
     metadata = stored.metadata
     if metadata.name != name:
         raise BadResponse(f"the object is not the CarpNode {name}")
-    # Generation 0 is reserved: it tells the sidecar that there is no CarpNode.
+    # Generation 0 is reserved. For the sidecar, it means that there is no CarpNode.
     if not metadata.uid or metadata.generation < 1:
         raise BadResponse("the CarpNode has no uid or no generation")
     spec = salvage(NodeSpec, stored.spec)

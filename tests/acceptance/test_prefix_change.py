@@ -1,4 +1,4 @@
-"""The provider changes the IPv6 prefix of a real cluster. radvd announces that, and nobody runs a command."""
+"""The provider changes the IPv6 prefix of a real cluster. radvd announces that, and no command is run."""
 
 import contextlib
 import signal

@@ -47,7 +47,7 @@ NETWORK = Source(protocol=0, groups=(1, 5, 7, 8, 9, 11, 19, 24, 25, 32))  # NETL
 
 
 class ChangeFlag:
-    """Tells periodic work whether the kernel has reported a change since its last run.
+    """Records whether the kernel has reported a change since a periodic job last ran.
 
     Only the existence of a notification matters, so the sockets have the smallest buffer, and
     nothing wakes up for them. A storm of changes therefore costs no more than a single one.

@@ -112,7 +112,7 @@ class CustomObject(Object):
 
 
 class Page(Object):
-    """One page of a list. Each item is parsed by itself, so that a bad one stops no other."""
+    """One page of a list. Each item is parsed separately, so that a bad one stops no other."""
 
     items: tuple[Any, ...] | None = None
 

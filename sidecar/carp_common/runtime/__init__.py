@@ -1,1 +1,1 @@
-"""What a process needs around its work: logs, files, threads, timestamps and endpoints."""
+"""Logs, files, threads, timestamps and HTTP endpoints for all programs."""

@@ -6,7 +6,6 @@ pods, and a copy of those rules would differ somewhere. So the plugin has none. 
 """
 
 import atexit
-import json
 import os
 import re
 import select
@@ -20,7 +19,10 @@ from io import BufferedReader
 from pathlib import Path
 from typing import cast
 
+import msgspec
+
 from carp_common.documents.json_types import Json
+from carp_common.documents.schema import Document
 from carp_operator.api.errors import OperatorError
 
 _START_TIMEOUT_S = 30.0
@@ -80,15 +82,40 @@ def require_plain_pod(options: Options) -> None:
         raise NoCluster("kubectl is not in the PATH, and the plugin connects through it; add it")
 
 
+class _Context(Document):
+    cluster: str = ""
+    user: str = ""
+
+
+class _Cluster(Document):
+    server: str = ""
+
+
+class _Entry(Document):
+    """An item of any list of a kubeconfig. It has its name and one other field."""
+
+    name: str = ""
+    context: _Context = _Context()
+    cluster: _Cluster = _Cluster()
+    user: Json = {}  # noqa: RUF012 - msgspec copies it
+
+
+class _Kubeconfig(Document, rename="kebab"):
+    current_context: str = ""
+    contexts: list[_Entry] | None = None
+    clusters: list[_Entry] | None = None
+    users: list[_Entry] | None = None
+
+
 def find_target(options: Options) -> Target:
     """Ask kubectl for its merged kubeconfig, which it prints without secrets. Raises NoCluster."""
     view = _view(arguments({"kubeconfig": options.get("kubeconfig", ())}))
     chosen = {name: values[-1] for name, values in options.items()}
-    name = chosen.get("context") or view.get("current-context") or ""
-    context = _entry(view, "context", name)
-    cluster = _entry(view, "cluster", chosen.get("cluster") or context.get("cluster", ""))
-    user = _entry(view, "user", chosen.get("user") or context.get("user", ""))
-    if server := chosen.get("server") or cluster.get("server"):
+    name = chosen.get("context") or view.current_context
+    context = _entry(view.contexts, name).context
+    cluster = _entry(view.clusters, chosen.get("cluster") or context.cluster).cluster
+    user = _entry(view.users, chosen.get("user") or context.user).user
+    if server := chosen.get("server") or cluster.server:
         if "://" not in server:  # kubectl would use plain HTTP, and its proxy does not start.
             raise NoCluster(f"the server {server} is not a URL; write https://{server}")
         return Target(server.rstrip("/"), name, may_log_in="exec" in user)
@@ -97,7 +124,7 @@ def find_target(options: Options) -> Target:
         return Target(server)
     if (file := chosen.get("kubeconfig")) and not Path(file).exists():
         raise NoCluster(f"the kubeconfig {file} does not exist")
-    if name and not context:
+    if name and not _entry(view.contexts, name).name:
         raise NoCluster(f"there is no context {name}; see `kubectl config get-contexts`")
     if name:
         raise NoCluster(
@@ -108,7 +135,7 @@ def find_target(options: Options) -> Target:
     raise NoCluster("kubectl has no current context; set KUBECONFIG, or add --context")
 
 
-def _view(options: Sequence[str]) -> Json:
+def _view(options: Sequence[str]) -> _Kubeconfig:
     try:
         done = subprocess.run(
             ["kubectl", *options, "config", "view", "--output=json"],
@@ -119,15 +146,13 @@ def _view(options: Sequence[str]) -> Json:
         )
         if done.returncode:
             raise NoCluster(_message(done.stderr))
-        view: Json = json.loads(done.stdout)
-    except (OSError, ValueError, subprocess.TimeoutExpired) as error:
+        return msgspec.json.decode(done.stdout, type=_Kubeconfig)
+    except (OSError, msgspec.DecodeError, subprocess.TimeoutExpired) as error:
         raise NoCluster(f"`kubectl config view` has failed: {error}") from error
-    return view
 
 
-def _entry(view: Json, kind: str, name: str) -> Json:
-    entries = (one[kind] for one in view.get(f"{kind}s") or () if one["name"] == name)
-    return next(entries, {})
+def _entry(entries: Sequence[_Entry] | None, name: str) -> _Entry:
+    return next((entry for entry in entries or () if entry.name == name), _Entry())
 
 
 def _server_of_pod() -> str:
