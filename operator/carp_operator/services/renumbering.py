@@ -5,7 +5,7 @@ addresses. A Service in a former prefix is made to request its suffix in the cur
 moves like any Service that requests another address.
 
 kube-proxy forwards only the addresses in a Service's status. So the former address stays there,
-after the new one, while its prefix is valid.
+after the new one, while its prefix is valid, unless the new one needs its VHID.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -95,6 +95,19 @@ def successor(address: Address, pools: Sequence[CarpPool], origin: str) -> Addre
             for prefix in read_prefixes([pool.prefix.current]):
                 return with_prefix(suffix, prefix)
     return address
+
+
+def successors(
+    service: Service, assigned: Iterable[Address], pools: Pools
+) -> dict[Address, Address]:
+    """Map each address of the Service in a former prefix to the assigned one with its suffix."""
+    return {
+        old: new
+        for new in assigned
+        if new.version == 6 and (pool := pools.owner(new)) and pool.suffix_ranges
+        for old in service.addresses
+        if old.version == 6 and suffix_of(old) == suffix_of(new) and not pools.owner(old)
+    }
 
 
 def former_addresses(

@@ -12,8 +12,10 @@ from carp_operator.api.group import format_time
 from carp_operator.api.pool import AddressRange, CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
+from carp_operator.api.suffixes import PREFIX_LENGTH, read_prefixes
 from carp_operator.services.allocator import AddressAllocator
 from carp_operator.services.pools import Address, address_at, describe_ranges
+from carp_operator.services.renumbering import successor
 from carp_operator.services.requests import AddressProblem
 
 _MAX_ADDRESSES_TO_SCAN = 65_536
@@ -50,7 +52,7 @@ class AddressSearch:
         if key in self._full:
             return None
         ranges = self._pools.usable(pool, version)
-        if former := self._former_address(ranges, service):
+        if former := self._former_address(pool, ranges, service):
             return former
         size = sum(span.size for span in ranges)
         if size <= _MAX_SMALL_POOL_SIZE:
@@ -59,29 +61,35 @@ class AddressSearch:
                 self._free[key] = [
                     address.packed for address in addresses if self._allocator.is_free(address)
                 ]
-            return self._pick_by_hash(self._free[key], service)
+            return self._pick_by_hash(self._free[key], _followed_prefix(pool, version), service)
         address = self._scan(ranges, size, service)
         if address is None:
             self._full.add(key)
         return address
 
-    def _former_address(self, ranges: Sequence[AddressRange], service: Service) -> Address | None:
+    def _former_address(
+        self, pool: CarpPool, ranges: Sequence[AddressRange], service: Service
+    ) -> Address | None:
         """Return the address that the Service had before, if it is in ``ranges`` and available."""
         allocator = self._allocator
-        for address in self._pools.former.get(service.key, ()):
+        for former in self._pools.former.get(service.key, ()):
+            address = successor(former, self._pools.pools, pool.name)
             if allocator.is_taken(address) or allocator.external_clash(address, service):
                 continue
             if any(address in span for span in ranges):
                 return address
         return None
 
-    def _pick_by_hash(self, free: list[bytes], service: Service) -> Address | None:
+    def _pick_by_hash(self, free: list[bytes], prefix: bytes, service: Service) -> Address | None:
         """Return the free address with the lowest hash of the Service's name and the address.
 
         This is rendezvous hashing: if the pool grows, only a new address can change the result.
+        The hash leaves out ``prefix``, so that a name leads to the same suffix in every prefix.
         """
         name = service.key.encode()
-        for packed in sorted(free, key=lambda packed: hashlib.blake2s(name + packed).digest()):
+        for packed in sorted(
+            free, key=lambda packed: hashlib.blake2s(name + packed.removeprefix(prefix)).digest()
+        ):
             if self._allocator.is_free(address := ip_address(packed)):
                 return address
             free.remove(packed)
@@ -171,6 +179,14 @@ class AddressSearch:
                     f"{address}, which {mac} had"
                 )
         return ""
+
+
+def _followed_prefix(pool: CarpPool, version: int) -> bytes:
+    """Return the packed prefix that completes the pool's suffixes, or b"" if there is none."""
+    if version == 6 and pool.suffix_ranges:
+        for prefix in read_prefixes([pool.prefix.current]):
+            return prefix.network_address.packed[: PREFIX_LENGTH // 8]
+    return b""
 
 
 def _pool_names(pools: Sequence[CarpPool]) -> str:

@@ -7,7 +7,7 @@ from lab.fakes.service_world import ServiceWorld
 
 A, B, C, ULA = "2001:db8:a::", "2001:db8:b::", "2001:db8:1::", "fd77::"
 WEB = "10.77.0.108"
-"""The address that the name "web" leads to. Its suffix is ::1041."""
+"""The address that the name "web" leads to. Its suffix is ::10c7."""
 DUAL = {"ipFamilies": ["IPv4", "IPv6"], "ipFamilyPolicy": "RequireDualStack"}
 IPV6 = {"ipFamilies": ["IPv6"], "ipFamilyPolicy": "SingleStack"}
 
@@ -36,7 +36,7 @@ def world():
 
 
 def test_a_global_prefix_is_used_and_the_status_says_why_a_unique_local_one_is_not(world):
-    assert world.addresses("web") == [WEB, f"{A}1041"]
+    assert world.addresses("web") == [WEB, f"{A}10c7"]
     assert world.addresses("fixed") == [f"{A}1053"]
     assert world.status("dns")["addresses"] == ["10.77.0.53", f"{A}53"]
     assert prefix_of(world) == prefix_of(world, Kind.GROUP, "dns")
@@ -54,15 +54,15 @@ def test_each_address_keeps_its_suffix_and_the_old_one_answers_while_its_prefix_
     if restarts:
         world.begin()
         world.rest()
-    assert world.addresses("web") == [WEB, f"{new}1041", f"{A}1041"]
+    assert world.addresses("web") == [WEB, f"{new}10c7", f"{A}10c7"]
     assert world.addresses("fixed") == [f"{new}1053", f"{A}1053"]
     assert world.said("web")[0] == world.said("fixed")[0] == "Assigned"
-    for suffix in ("1041", "1053", "53"):
+    for suffix in ("10c7", "1053", "53"):
         assert world.serving(new + suffix) == world.serving(A + suffix) == list("abc")
     advertise(world, new, ULA)
-    assert world.addresses("web") == [WEB, f"{new}1041"]
+    assert world.addresses("web") == [WEB, f"{new}10c7"]
     assert world.status("dns")["addresses"] == ["10.77.0.53", f"{new}53"]
-    assert not any(world.serving(A + suffix) for suffix in ("1041", "1053", "53"))
+    assert not any(world.serving(A + suffix) for suffix in ("10c7", "1053", "53"))
     assert (world.entries(ipv4_group), world.status("dns")["master"]) == before
     assert world.objects[Kind.POOL]["lan"]["status"]["outsideCount"] == 0
 
@@ -76,14 +76,14 @@ def test_a_node_that_has_rebooted_is_no_longer_expected_to_serve_the_former_pref
 
 def test_a_prefix_that_is_replaced_at_once_is_followed(world):
     advertise(world, B)
-    assert (world.addresses("web"), world.addresses("fixed")) == ([WEB, f"{B}1041"], [f"{B}1053"])
+    assert (world.addresses("web"), world.addresses("fixed")) == ([WEB, f"{B}10c7"], [f"{B}1053"])
     assert world.serving(f"{B}53") == list("abc")
 
 
 def test_a_prefix_that_returns_is_followed_back(world):
     advertise(world, B, deprecated=[A])
     advertise(world, A, deprecated=[B])
-    assert world.addresses("web") == [WEB, f"{A}1041", f"{B}1041"]
+    assert world.addresses("web") == [WEB, f"{A}10c7", f"{B}10c7"]
 
 
 def test_nodes_that_disagree_are_outvoted(world):
@@ -99,20 +99,20 @@ def test_nodes_that_disagree_are_outvoted(world):
 @pytest.mark.parametrize("left", [[], [ULA]])
 def test_the_addresses_stay_while_the_provider_is_away_and_follow_when_it_is_back(world, left):
     advertise(world, *left)
-    assert world.addresses("web") == [WEB, f"{A}1041"]
+    assert world.addresses("web") == [WEB, f"{A}10c7"]
     assert world.status("dns")["addresses"] == ["10.77.0.53", f"{A}53"]
     assert prefix_of(world)["message"].startswith(f"{A}/64 stays")
     world.service("new")
     world.rest()
     assert world.serving(*world.addresses("new")) == list("abc")
     advertise(world, B, *left)
-    assert world.addresses("web") == [WEB, f"{B}1041"]
+    assert world.addresses("web") == [WEB, f"{B}10c7"]
 
 
 def test_a_new_service_does_not_take_the_suffix_of_one_that_moves(world):
     world.service("aaa", **IPV6)
     advertise(world, B, deprecated=[A])
-    assert (world.addresses("web")[1], world.addresses("aaa")) == (f"{B}1041", [f"{B}1094"])
+    assert (world.addresses("web")[1], world.addresses("aaa")) == (f"{B}10c7", [f"{B}108d"])
 
 
 def test_services_that_share_an_address_move_together(world):
@@ -120,14 +120,14 @@ def test_services_that_share_an_address_move_together(world):
         world.service(name, annotations={"kubecarp.io/share": "key"}, ports=[{"port": port}], **IPV6)
     world.rest()
     advertise(world, B, deprecated=[A])
-    assert world.addresses("one") == world.addresses("two") == [f"{B}1060", f"{A}1060"]
+    assert world.addresses("one") == world.addresses("two") == [f"{B}105c", f"{A}105c"]
 
 
 def test_reassign_drops_the_former_address(world):
     advertise(world, B, A)
     world.reassign("web")
     world.rest()
-    assert world.addresses("web") == [WEB, f"{B}1041"]
+    assert world.addresses("web") == [WEB, f"{B}10c7"]
 
 
 def test_a_pool_with_a_whole_range_can_begin_to_follow_and_does_not_before(world):
@@ -151,7 +151,7 @@ def test_a_backup_that_is_restored_in_another_prefix_keeps_the_suffixes(world):
     for kind, body in world.backup(Kind.POOL, Kind.GROUP, Kind.SERVICE):
         restored.restore(kind, body)
     restored.rest()
-    assert (restored.addresses("late"), restored.addresses("web")) == ([f"{B}1077"], [WEB, f"{B}1041"])
+    assert (restored.addresses("late"), restored.addresses("web")) == ([f"{B}1077"], [WEB, f"{B}10c7"])
     assert restored.status("dns")["addresses"] == ["10.77.0.53", f"{B}53"]
 
 
@@ -172,7 +172,7 @@ def test_whoever_waits_for_a_first_prefix_is_told_and_ipv4_runs_meanwhile():
     for pool in world.objects[Kind.POOL].values():
         assert "accept_ra=2" in pool["status"]["conditions"][0]["message"]
     advertise(world, ULA)
-    assert (world.addresses("web"), world.addresses("fixed")) == ([WEB, f"{ULA}10d5"], [f"{ULA}1053"])
+    assert (world.addresses("web"), world.addresses("fixed")) == ([WEB, f"{ULA}10c7"], [f"{ULA}1053"])
     assert world.serving(f"{ULA}54") == list("abc")
 
 
@@ -211,7 +211,7 @@ def test_a_backup_from_the_middle_of_a_change_is_restored_in_the_new_prefix(worl
     for kind, body in world.backup(Kind.POOL, Kind.GROUP, Kind.SERVICE):
         restored.restore(kind, body)
     restored.rest()
-    assert restored.addresses("web")[:2] == [WEB, f"{B}1041"]
+    assert restored.addresses("web")[:2] == [WEB, f"{B}10c7"]
     assert restored.status("dns")["addresses"] == ["10.77.0.53", f"{B}53"]
 
 
@@ -228,3 +228,52 @@ def test_a_group_follows_the_nodes_that_still_work(world):
         world.add_node(name, ready=False)
     world.settle()
     assert prefix_of(world, Kind.GROUP, "dns")["current"] == f"{B}/64"
+
+
+def test_a_name_leads_to_the_same_suffix_in_every_prefix(world):
+    advertise(world, B)
+    world.delete(Kind.SERVICE, "web")
+    world.rest()
+    world.begin()
+    world.service("web", **DUAL)
+    world.rest()
+    assert world.addresses("web") == [WEB, f"{B}10c7"]
+
+
+def test_a_service_that_was_deleted_before_a_change_gets_its_suffix_back(world):
+    world.delete(Kind.SERVICE, "fixed")
+    world.rest()
+    advertise(world, B)
+    world.service("fixed", **IPV6)
+    world.rest()
+    assert world.addresses("fixed") == [f"{B}1053"]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("deprecated", [[A], []])
+@pytest.mark.parametrize("vhids, is_local", [(2, False), (4, False), (4, True), (5, True)])
+def test_former_addresses_give_way_if_vhids_run_out_and_no_ipv4_address_moves(vhids, is_local, deprecated, restarts):
+    world = ServiceWorld(last_vhid=vhids)
+    advertise(world, A)
+    world.pool("lan", "10.77.0.100-10.77.0.119", "::1000-::10ff")
+    for name, port in (("one", 31001), ("two", 31002)):
+        policy = {"externalTrafficPolicy": "Local", "healthCheckNodePort": port} if is_local else {}
+        # Neither the name nor a request leads to these suffixes later.
+        world.service(name, annotations={"kubecarp.io/addresses": f"::10{port % 100:02}"}, **DUAL, **policy)
+        world.rest()
+        world.service(name, **DUAL, **policy)
+    world.rest()
+    ipv4 = {name: world.addresses(name)[0] for name in ("one", "two")}
+    ipv4_groups = {name: addresses for name, addresses in world.groups().items() if "." in addresses[0]}
+    for agent in world.agents.values():
+        agent.use_prefixes(B, deprecated=deprecated)
+    world.settle()
+    for _ in range(10):
+        if restarts:
+            world.begin()
+        world.work()
+        assert ipv4_groups.items() <= world.groups().items()
+        assert all(world.addresses(name)[0] == address for name, address in ipv4.items())
+    for name, suffix in (("one", "1001"), ("two", "1002")):
+        assert (world.addresses(name)[1], world.said(name)[0]) == (B + suffix, "Assigned")
+        assert all(map(world.serving, world.addresses(name)))
