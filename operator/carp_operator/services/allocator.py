@@ -211,6 +211,11 @@ class AddressAllocator:
                 ServiceReason.ADDRESS_TAKEN,
                 f"{address} is the address of the control plane; ask for another address",
             )
+        if address.version == 6 and address.is_loopback:
+            return AddressProblem(
+                ServiceReason.NOT_IN_POOL,
+                f"{address} is the loopback address, so suffixes begin at ::2; ask for another",
+            )
         if is_suffix(address):  # ``renumbering`` has completed all others.
             return AddressProblem(
                 ServiceReason.NOT_IN_POOL,

@@ -277,3 +277,10 @@ def test_former_addresses_give_way_if_vhids_run_out_and_no_ipv4_address_moves(vh
     for name, suffix in (("one", "1001"), ("two", "1002")):
         assert (world.addresses(name)[1], world.said(name)[0]) == (B + suffix, "Assigned")
         assert all(map(world.serving, world.addresses(name)))
+
+
+def test_a_request_for_the_loopback_address_is_told_that_it_is_no_suffix(world):
+    world.pool("low", "::/112", autoAssign=False)
+    world.service("first", annotations={"kubecarp.io/addresses": "::1"}, **IPV6)
+    world.rest()
+    assert "suffixes begin at ::2" in world.said("first")[1]
