@@ -54,7 +54,7 @@ def wait(cluster):
 
 
 def carp(cluster, *argv):
-    kinds = (Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.SERVICE)
+    kinds = (Kind.POOL, Kind.GROUP, Kind.NODE, Kind.CARP_NODE, Kind.SERVICE)
     code, out, err = run(
         FakeApi(*(body | {"kind": str(kind)} for kind in kinds for body in cluster.objects[kind].values())), *argv
     )
