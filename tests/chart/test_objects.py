@@ -91,6 +91,7 @@ def test_kubectl_gets_a_new_job_for_new_values(helm):
         (lan() | {"loadBalancer": {"enabled": False}}, "pools.lan would have no effect"),
         ({"pools": {"LAN": {"addresses": [RANGE]}}}, "pools.LAN is no valid name"),
         ({"pools": {"lan": [RANGE]}}, "write a map of fields"),
+        ({"groups": {"api": {"addresses": [RANGE]}}}, f'groups.api.addresses[0] is "{RANGE}", but only a pool'),
         ({"groups": {"api": API_GROUP | {"vhid": 256}}}, "groups.api.vhid is 256: write a number from 1 to 255"),
         ({"groups": {"api": API_GROUP | {"annotations": {"a": True}}}}, "groups.api.annotations.a is true: write text"),
     ],

@@ -113,6 +113,8 @@ It removes fields that are null, as Helm does elsewhere. The CEL rules are left 
 {{- range $index, $text := last . -}}
   {{- if not (regexMatch (printf `^ *%s(/[0-9]{1,3}| *- *(%s|%s))? *$` $address $address $byte) $text) -}}
     {{- fail (printf "%s.addresses[%d] is %q, which is no address. Write it as 192.0.2.10, or in a pool also as 192.0.2.200-192.0.2.209" (first $) $index $text) -}}
+  {{- else if and (hasPrefix "groups." (first $)) (contains "-" $text) -}}
+    {{- fail (printf "%s.addresses[%d] is %q, but only a pool can have a range. List each address, or move the entry to pools" (first $) $index $text) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
