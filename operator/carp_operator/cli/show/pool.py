@@ -105,6 +105,7 @@ def render_pool(detail: PoolDetail) -> list[RenderableType]:
     facts = [
         ("Pool", detail.pool.name),
         *(("Addresses", text) for text in detail.ranges),
+        *_prefix_facts(detail.pool),
         ("Assigned", assigned),
         *(
             ("Skips", f"{address}, which {mac} had")
@@ -126,6 +127,16 @@ def render_pool(detail: PoolDetail) -> list[RenderableType]:
         output += [Text(), Text("Services outside the pool:"), _service_table(detail.outside)]
         output += [Text(), Text(with_options(_HOW_TO_REASSIGN))]
     return output
+
+
+def _prefix_facts(pool: CarpPool) -> list[tuple[str, str]]:
+    """Return the prefix that completes the pool's ranges, or else the ranges that wait for one."""
+    if pool.prefix.current:
+        return [("Prefix", pool.prefix.message)]
+    return [
+        ("Addresses", f"{describe_ranges([span])} (waits for a prefix)")
+        for span in pool.suffix_ranges
+    ]
 
 
 def _service_table(entries: Iterable[Assigned]) -> RenderableType:

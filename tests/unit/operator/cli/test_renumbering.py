@@ -123,3 +123,31 @@ def test_an_address_that_follows_the_prefix_is_not_outside_and_stays_in_a_dry_ru
     advertise("2001:db8:b::", "2001:db8:a::")
     assert cluster.addresses("web") == ["2001:db8:b::1053", "2001:db8:a::1053"]
     assert "outside" not in run(api_of(cluster), "status")[1]
+
+
+def with_suffixes(*prefixes):
+    cluster = ServiceWorld()
+    cluster.now = NOW - 300
+    for agent in cluster.agents.values():
+        agent.use_prefixes(*prefixes)
+    cluster.pool("lan", NEW, "::1000-::10ff")
+    cluster.apply_group("dns", "10.77.0.53", "::53")
+    cluster.settle()
+    cluster.rest()
+    return api_of(cluster)
+
+
+def test_addresses_that_wait_for_a_prefix_are_shown():
+    api = with_suffixes()
+    assert "::1000/120 (waits for a prefix)" in run(api, "describe", "lan")[1]
+    code, status, _ = run(api, "status", "--check")
+    assert code == 1
+    assert "its IPv6 addresses wait, because no IPv6 prefix" in status
+
+
+@pytest.mark.parametrize("name", ["lan", "dns"])
+def test_describe_says_which_prefix_is_used(name):
+    api = with_suffixes("2001:db8:a::")
+    described = " ".join(run(api, "describe", name)[1].split())
+    assert "Prefix: 2001:db8:a::/64 is used, which 3 of 3 nodes prefer" in described
+    assert run(api, "status", "--check")[0] == 0
