@@ -165,7 +165,7 @@ def test_an_outage_changes_nothing_for_a_heartbeat_that_has_not_failed():
     assert report_at(back_at_1000(), avoiding("Silent")) == report_at(Pacer(), avoiding("Silent"))
 
 
-@pytest.mark.parametrize("nodes, size_bytes, round_s", [(10, 10**6, 0), (50, 77_000, 55), (100, 10**6, 200)])
+@pytest.mark.parametrize("nodes, size_bytes, period_s", [(10, 10**6, 0), (50, 77_000, 55), (100, 10**6, 200)])
 def test_the_round_grows_with_the_cluster(nodes, size_bytes, period_s):
     assert report_period_s(nodes, size_bytes) == pytest.approx(period_s)
 

@@ -108,7 +108,7 @@ def _host_faults(reports: StaticReports) -> Iterator[Finding]:
         if len(reports.masters) > 1:  # That has a finding of its own, which explains these two.
             own["masters_seen"] = 1
             own["other_owner"] = None
-        found = notes.notes_of(own, name_host=reports.name_of)
+        found = notes.notes_of(own)
         for note in found:
             # Beside a fault, the warnings mostly describe its effects, such as a demotion.
             if note.severity is found[0].severity and note.severity is not Severity.INFO:
@@ -116,7 +116,11 @@ def _host_faults(reports: StaticReports) -> Iterator[Finding]:
     for note, nodes in reporters.items():
         severity = Severity.WARNING if note.severity is Severity.ERROR else Severity.INFO
         code = _CODES.get(note.code, Note.WARNING)
-        yield Finding(severity, code, f"on {listed(nodes)}: {note.message}", facts=(note, *nodes))
+        # A sidecar knows only addresses, and the user knows nodes. But the remedy for an unlisted
+        # member needs its address.
+        shown = str if note.code is notes.NoteCode.UNLISTED_MEMBER else reports.name_of
+        message = " ".join(map(shown, note.message.split(" ")))
+        yield Finding(severity, code, f"on {listed(nodes)}: {message}", facts=(note, *nodes))
 
 
 def _member_faults(group: GroupSnapshot, reports: StaticReports) -> Iterator[Finding]:
