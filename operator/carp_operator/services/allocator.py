@@ -14,7 +14,7 @@ from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
 from carp_operator.api.suffixes import is_suffix
 from carp_operator.services.pools import Address, Pools
-from carp_operator.services.requests import AddressProblem, reassign_hint
+from carp_operator.services.requests import AddressProblem, reassign_hint, waiting_for_prefix
 from carp_operator.services.sharing import (
     common_port,
     may_stay_together,
@@ -217,10 +217,13 @@ class AddressAllocator:
                 f"{address} is the loopback address, so suffixes begin at ::2; ask for another",
             )
         if is_suffix(address):  # ``renumbering`` has completed all others.
+            for pool in self.pools.pools:
+                if not pool.prefix.current and any(address in span for span in pool.suffix_ranges):
+                    return waiting_for_prefix(pool)
+            owner = f"CarpPool {service.pool} lacks" if service.pool else "no CarpPool has"
             return AddressProblem(
                 ServiceReason.NOT_IN_POOL,
-                f"no CarpPool has both the suffix {address} and a prefix; add a range such as "
-                "::1000-::10ff to its pool, or read status.prefix of that pool",
+                f"{owner} the suffix {address}; add it to a pool, or ask for another address",
             )
         if self.pools.owner(address) is None:
             return AddressProblem(

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from ipaddress import ip_address
 
+from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import OUR_ANNOTATIONS, Service
 from carp_operator.services.pools import Address
@@ -17,6 +18,12 @@ class AddressProblem:
 
     reason: ServiceReason
     message: str
+
+
+def waiting_for_prefix(pool: CarpPool) -> AddressProblem:
+    """Return the problem of a Service whose pool has IPv6 suffixes, but no prefix yet."""
+    message = f"CarpPool {pool.name} waits for its IPv6 prefix: {pool.prefix.message}"
+    return AddressProblem(ServiceReason.NO_NETWORK, message)
 
 
 def reassign_hint(service: Service) -> str:

@@ -16,7 +16,7 @@ from carp_operator.api.suffixes import PREFIX_LENGTH, read_prefixes
 from carp_operator.services.allocator import AddressAllocator
 from carp_operator.services.pools import Address, address_at, describe_ranges
 from carp_operator.services.renumbering import successor
-from carp_operator.services.requests import AddressProblem
+from carp_operator.services.requests import AddressProblem, waiting_for_prefix
 
 _MAX_ADDRESSES_TO_SCAN = 65_536
 _MAX_SMALL_POOL_SIZE = 512
@@ -110,6 +110,8 @@ class AddressSearch:
             pool for pool in pools if any(span.version == version for span in pool.ranges)
         ]
         if not with_family:
+            if version == 6 and (waiting := [pool for pool in pools if pool.suffix_ranges]):
+                return waiting_for_prefix(waiting[0])
             return AddressProblem(
                 ServiceReason.NO_POOL,
                 f"{_pool_names(pools)} has no IPv{version} addresses; add some to it",

@@ -90,6 +90,8 @@ def _change(service: Service, assignment: Assignment, pools: Pools, *, is_cluste
         cause = problem.message if problem else _why_moved(service, lost, pools)
         return f"{outcome}: {cause}"
     for address in service.addresses:
+        if pools.owner(address) is None:
+            return f"would keep {address} outside all pools; add that address to one"
         if not pools.is_usable(address):
             cause = pools.why_no_network(str(address), "give the nodes an address there")
             return f"would not answer at {address}: {cause}"

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 import yaml
 
+from carp_operator.api.names import GROUP_LABEL, MANAGED_BY, POOL_LABEL
 from carp_operator.api.selector import Selector
 from carp_operator.cli.importer import selectors
 from carp_operator.cli.importer.reading import Input
@@ -262,6 +263,13 @@ def test_the_subnets_and_interfaces_of_the_nodes_are_checked() -> None:
     check_services(translate(source, report), source, report)
     assert "no node reports an interface eth9" in report.differences[0].message
     assert "no node has an interface in the subnet of 192.0.2.17" in report.services[0].message
+
+
+def test_an_address_that_kubecarp_serves_outside_the_imported_pools_is_named(run):
+    group = thing("kubecarp.io/v1alpha1", "CarpGroup", "gone-1", addresses=["192.0.2.209"])
+    group["metadata"]["labels"] = MANAGED_BY | {POOL_LABEL: "gone", GROUP_LABEL: "gone-1"}
+    result = run(pool(), l2(), group, service("a/web", "192.0.2.209"))
+    assert "would keep 192.0.2.209 outside all pools" in result.report
 
 
 def test_services_of_different_namespaces_keep_sharing(run: Run) -> None:

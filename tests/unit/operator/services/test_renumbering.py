@@ -162,13 +162,17 @@ def test_whoever_waits_for_a_first_prefix_is_told_and_ipv4_runs_meanwhile():
     world.pool("only", "::2000-::20ff", autoAssign=False)
     world.service("web", ipFamilies=["IPv4", "IPv6"], ipFamilyPolicy="PreferDualStack")
     world.service("fixed", annotations={"kubecarp.io/addresses": "::1053"}, **IPV6)
+    world.service("free", **IPV6)
+    world.service("outside", annotations={"kubecarp.io/addresses": "::3000"}, **IPV6)
     world.apply_group("dns", "::53", "10.77.0.53")
     world.apply_group("six", "::54")
     world.rest()
     assert (world.addresses("web"), world.status("dns")["addresses"]) == ([WEB], ["10.77.0.53"])
     assert world.condition("six", "Accepted")[1] == "NoPrefix"
     assert "::53 waits, because no IPv6 prefix" in str(world.status("dns")["conditions"])
-    assert "the suffix ::1053" in world.said("fixed")[1]
+    for name in "fixed", "free":
+        assert world.said(name)[1].startswith("CarpPool lan waits for its IPv6 prefix: no IPv6 prefix of 64 bits")
+    assert "no CarpPool has the suffix ::3000; add" in world.said("outside")[1]
     for pool in world.objects[Kind.POOL].values():
         assert "accept_ra=2" in pool["status"]["conditions"][0]["message"]
     advertise(world, ULA)
