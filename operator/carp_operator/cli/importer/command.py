@@ -39,8 +39,8 @@ examples:
 """
 _NO_POOL = (
     "found no pool to import; it looks for IPAddressPools, CiliumLoadBalancerIPPools and "
-    "kube-vip's ConfigMap kubevip. If yours are elsewhere, name each file or folder with its own -f. "
-    "Subfolders are not read"
+    "kube-vip's ConfigMap kubevip. If yours are elsewhere, name each file or folder with "
+    "its own -f. Subfolders are not read"
 )
 _DUMPER = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
