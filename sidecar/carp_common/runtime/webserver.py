@@ -14,6 +14,7 @@ network then cannot block the kubelet's probes.
 
 import contextlib
 import logging
+import os
 import re
 import socket
 import threading
@@ -252,6 +253,10 @@ class _Listener(TcpWSGIServer):
             bind_socket=False,
             **_ADJUSTMENTS,
         )
+        # waitress reads from a copy of its trigger's pipe, so the original only uses up a file.
+        trigger: Any = self.trigger
+        unused, *trigger._fds = trigger._fds  # noqa: SLF001
+        os.close(unused)
 
     def handle_accept(self) -> None:
         for _ in range(_ACCEPTS_PER_ROUND):
