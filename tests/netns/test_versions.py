@@ -82,5 +82,6 @@ def test_programs_of_a_group_run_only_where_the_node_allows_them(lab: Lab) -> No
     forbidden.wait_for(lambda one: one["state"] != "INIT", "runs without the check")
     assert [(one.socket_path.parent / "ran").exists() for one in members] == [False, True]
     assert forbidden.group()["health_checks"] == []
-    (warning,) = forbidden.group()["warnings"]
+    # A new master also warns until its kernel has the address.
+    (warning,) = forbidden.wait_for(lambda one: len(one["warnings"]) == 1, "has finished its election")["warnings"]
     assert "set sidecar.allowExecChecks in the values of the chart" in warning

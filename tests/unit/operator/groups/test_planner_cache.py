@@ -28,7 +28,7 @@ SPECS = [
     {"peers": {"mode": "Unicast"}},
     {"interface": {"name": "eth7"}},
     {"nodeSelector": {"matchLabels": {"edge": "yes"}}},
-    {"priorities": [{"node": "a", "priority": 200}, {"node": "b", "priority": 0}]},
+    {"priorities": [{"node": "a", "priority": 200}, {"node": "b", "priority": 0}, {"node": "d", "priority": 9}]},
 ]
 
 
