@@ -138,7 +138,8 @@ def test_interfaces_that_do_not_fit_are_refused_and_the_others_run(lab):
         "v12 does not fit, because 256 open files are enough for 12 interfaces: raise"
         in member.group("g13")["warnings"][0]
     )
-    assert len(os.listdir(f"/proc/{member.pid}/fd")) < 30 + 4 * 12  # Three for adverts, and one for clients.
+    limit = 30 + 4 * 12  # Three for adverts, and one for clients.
+    wait_until(lambda: len(os.listdir(f"/proc/{member.pid}/fd")) < limit, 5, "it has closed our last connection")
 
 
 def test_names_and_descriptions_that_are_not_utf_8_disturb_nothing(lab):
