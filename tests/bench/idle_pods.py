@@ -29,7 +29,8 @@ from tools.programs import build
 CONTENDERS = ("kubecarp", LAST_VERSION, "MetalLB")
 CASES = ((20, "Cluster"), (20, "Local"), (100, "Local"))
 """The number of Services, and their traffic policy. With ``Local``, each Service has a group of its own."""
-SETTLE_S = 20.0
+SETTLE_S = 45.0
+"""A new group moves to its preferred node after 30 s, so a cluster is not idle before that."""
 WATCH_S = 30.0
 _POOL = "10.77.0.100-10.77.0.199"
 

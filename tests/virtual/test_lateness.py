@@ -50,13 +50,15 @@ def test_only_the_checks_of_services_run_together_and_none_is_late(world, monkey
         check = {"name": name, "http_get": {"port": 30_000 + vhid}, "period": "500ms"}
         return group(f"g{vhid}", vhid, addresses=[f"10.77.0.{100 + vhid}"], health_checks=[check])
 
-    phase_of = runner._phase_of_checks
+    create = runner.GroupRunner.__init__
     monkeypatch.setattr(
-        runner, "_phase_of_checks", lambda one: phase_of(replace(one, is_from_operator=is_from_operator))
+        runner.GroupRunner,
+        "__init__",
+        lambda self, config, *rest: create(self, replace(config, is_from_operator=is_from_operator), *rest),
     )
     monkeypatch.setattr(monitor, "_http_get", answer)
     (a,) = world.add_hosts(1)
-    a.configure(*map(service, range(1, 6))).start()
+    a.configure(*map(service, range(30, 35))).start()
     world.run(10)
     gaps_s = [later - earlier for times in asked_at.values() for earlier, later in pairwise(times)]
     assert max(gaps_s) == pytest.approx(0.5)

@@ -11,6 +11,7 @@ to expect. A check that gets the expected answer *rests*, until one of these thi
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from ipaddress import IPv4Address, IPv6Address
 from typing import NamedTuple
@@ -21,6 +22,9 @@ RESTING_PERIOD_S = 4.0
 _SLOW_S = 0.1
 _SPACING_S = 0.001
 """The time between the checks that one report wakes. Hundreds at once would delay the adverts."""
+_GROUPS_PER_PHASE = 32
+"""How many groups run their checks at the same moment. More would delay the adverts."""
+_PHASES = tuple(eighths / 8 for eighths in range(8))
 
 Address = IPv4Address | IPv6Address
 LocalPods = Mapping[Address, bool]
@@ -47,6 +51,21 @@ class PodChecks:
         """The checks whose last answer was the expected one, with that answer."""
         self._sentinels: dict[float, PodCheck] = {}
         self._slow_timers: dict[PodCheck, RunningTimer] = {}
+        self._groups_by_phase = Counter(dict.fromkeys(_PHASES, 0))
+
+    def take_phase(self) -> float:
+        """Return the point in the period at which a new group runs its checks, from 0 to 1.
+
+        Each phase costs a wake-up and a sentinel, so one is filled before the next is used.
+        """
+        groups = self._groups_by_phase
+        phase = min(groups, key=lambda phase: groups[phase] // _GROUPS_PER_PHASE)
+        groups[phase] += 1
+        return phase
+
+    def release_phase(self, phase: float) -> None:
+        """Undo ``take_phase``, because the group has stopped."""
+        self._groups_by_phase[phase] -= 1
 
     def expect(self, pods: LocalPods) -> None:
         """Replace the agent's report. Without an agent, it is empty."""

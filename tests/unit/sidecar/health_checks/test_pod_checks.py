@@ -163,3 +163,10 @@ async def test_each_change_is_noticed_within_a_period_whoever_learns_of_it_first
         node.agent_sees(with_pod)
         await asyncio.sleep(SOON_S)
         assert node.passing() == with_pod
+
+
+def test_a_phase_is_filled_before_the_next_is_used_and_a_stopped_group_makes_room():
+    pod_checks = PodChecks()
+    assert Counter(pod_checks.take_phase() for _ in range(70)) == {0: 32, 1 / 8: 32, 2 / 8: 6}
+    pod_checks.release_phase(0)
+    assert [pod_checks.take_phase(), pod_checks.take_phase()] == [0, 2 / 8]
