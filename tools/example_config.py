@@ -18,7 +18,7 @@ _HEAD = """\
 """
 _CHECK_HEAD = """\
 # Repeat this table for each health check. A check needs a name and exactly one of the actions
-# http_get, tcp_socket, ping, link and exec.
+# http_get, tcp_socket, dns, ping, link and exec.
 #[[group.health_checks]]
 """
 _REQUIRED = {
@@ -58,6 +58,10 @@ _EXAMPLES = _REQUIRED | {
     "http_get.statuses": "[200, 401]",
     "http_get.headers": '[{ name = "Host", value = "www.example.com" }]',
     "tcp_socket.port": "5432",
+    "dns.name": '"example.com"',
+    "dns.response_codes": '["NOERROR", "NXDOMAIN"]',
+    "at_virtual_ip": "true",
+    "udp_reply_ports": "[1812]",
     "ping.host": '"192.0.2.1"',
     "ping.interface": '"eth0"',
     "link.interface": '"eth1"',

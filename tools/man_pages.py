@@ -43,7 +43,7 @@ _CONFIG_SECTIONS = (
         "HEALTH CHECKS",
         (
             "Each check follows the keys of its group, and begins with [[group.health_checks]]. "
-            "It has exactly one of the actions http_get, tcp_socket, ping, link and exec."
+            "It has exactly one of the actions http_get, tcp_socket, dns, ping, link and exec."
         ),
         HEALTH_CHECK,
     ),

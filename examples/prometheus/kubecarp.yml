@@ -39,6 +39,9 @@ groups:
           count by (pair, group) (min by (pair, instance, group) (carp_health_check_passing) == 0)
             == count by (pair, group) (carp_masters_seen)
         for: 1m
+      - alert: NoAnswerAtVirtualIp  # the master looks healthy, but its server does not answer a backup at the virtual IP
+        expr: carp_virtual_ip_check_passing == 0
+        for: 1m
       - alert: BackupNotReady  # no backup would take over, or one cannot serve or has other addresses
         expr: carp_backup_fault == 1
         for: 5m

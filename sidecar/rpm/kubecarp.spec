@@ -13,8 +13,8 @@ Name: kubecarp
 Version: %{kubecarp_version}
 Release: 1
 Summary: Virtual IP addresses that survive the failure of their host
-# The package includes pyroute2, prometheus_client, shtab and waitress.
-License: Apache-2.0 AND BSD-2-Clause AND MPL-2.0 AND ZPL-2.1 AND (GPL-2.0-or-later OR Apache-2.0)
+# The package includes dnspython, pyroute2, prometheus_client, shtab and waitress.
+License: Apache-2.0 AND BSD-2-Clause AND ISC AND MPL-2.0 AND ZPL-2.1 AND (GPL-2.0-or-later OR Apache-2.0)
 BuildArch: noarch
 AutoReqProv: no
 # The names with a dot are Red Hat's, and those without one are SUSE's.

@@ -133,6 +133,12 @@ CASES = [
     Case("a Service has no pod on a member", "Unserved", {UNSERVED: "1x60"}, {"group": "lan-1", "name": "default/web"}),
     Case("a check fails on a backup", "HealthCheckFailing", {check("b"): "1 0x60"}, {"node": "b", "check": "web"}),
     Case("kube-proxy is down", "HealthCheckFailing", DEAD_PROXY, {"node": "c", "check": "kube-proxy"}),
+    Case(
+        "the server does not listen at the address",
+        "NoAnswerAtVirtualIp",
+        {sidecar("carp_virtual_ip_check_passing", "b", group="web", check="dns", address="192.0.2.10"): "1 0x60"},
+        {"group": "web", "address": "192.0.2.10"},
+    ),
     Case("no backup has the list", "ClientListMissing", UNSHARED | lacks_list("b", "c"), GROUP),
     Case("a Service is pending", "ServiceWaiting", {WAITING: "_ 1x60"}, {"reason": "PoolExhausted"}),
     Case("a policy refuses a group", "WriteRefused", {REFUSED: "_ 1x60"}, {"kind": "CarpGroup"}),

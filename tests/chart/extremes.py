@@ -8,7 +8,7 @@ from typing import Any
 ALERTS = (
     "noMaster", "multipleMasters", "addressConflict", "flapping", "memberDown", "authenticationFailed", "loopLag",
     "poolNearlyFull", "agentFailing", "operatorDown", "unserved", "egressPortsNearlyFull", "egressFailing",
-    "healthCheckFailing", "clientListMissing", "serviceWaiting", "writeRefused",
+    "healthCheckFailing", "noAnswerAtVirtualIp", "clientListMissing", "serviceWaiting", "writeRefused",
 )  # fmt: skip
 AFFINITY = {
     "nodeAffinity": {

@@ -53,6 +53,10 @@ CASES = {
     "no backup answers": ({of("carp_backup_fault", "a", reason="NoBackup"): "0 1x60"}, {"BackupNotReady"}),
     "a backup reboots": ({of("carp_backup_fault", "a", reason="NoBackup"): "0x9 1x2"}, set()),
     "a router has only some groups": ({of("carp_sync_group_apart", "b"): "0 1x60"}, {"SyncGroupApart"}),
+    "the server does not listen at the address": (
+        {of("carp_virtual_ip_check_passing", "b", check="dns", address="192.0.2.10"): "1 0x60"},
+        {"NoAnswerAtVirtualIp"},
+    ),
     "a server restarts": ({check("b"): "1x9 0x2"}, set()),
     "a check fails everywhere": ({check(host): "1 0x60" for host in "abc"}, EVERYWHERE),
     "each host fails another check": ({check(host, host): "0x60" for host in "abc"}, EVERYWHERE),

@@ -42,6 +42,14 @@
     description: Clients do not notice this while another member is healthy, but the next failover may find no node that can serve. {{ with $labels.group }}`kubectl carp describe {{ . }}` shows the result of the check.{{ else }}Look at the pod of kube-proxy on that node.{{ end }}
     runbook_url: $RUNBOOK#a-health-check-fails
 
+- alert: KubecarpNoAnswerAtVirtualIp
+  expr: min by (group, check, address) (carp_virtual_ip_check_passing{namespace="$NAMESPACE"}) == 0
+  for: 1m
+  annotations:
+    summary: Clients may get no answer at {{ $labels.address }} of CarpGroup {{ $labels.group }}
+    description: The master looks healthy, but the health check {{ $labels.check }} of a backup fails at that address. `kubectl carp status` names the usual causes.
+    runbook_url: $RUNBOOK#the-server-does-not-answer-at-the-virtual-ip
+
 - alert: KubecarpClientListMissing
   # The second line leaves out a group whose master is outside the cluster, such as a firewall, which keeps no list.
   expr: |

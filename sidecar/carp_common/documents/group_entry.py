@@ -41,6 +41,8 @@ class EntryCheck(TypedDict, total=False):
     period: str
     restartGrace: str
     httpGet: dict[str, Any]
+    dns: dict[str, Any]
+    atVirtualIp: bool
 
 
 class GroupEntry(TypedDict, total=False):

@@ -7,6 +7,7 @@ TABLE_EXAMPLES = {
     "network": '{ subnets = ["198.51.100.0/24"] }',
     "http_get": '{ port = 80, path = "/healthz" }',
     "tcp_socket": "{ port = 80 }",
+    "dns": '{ name = "example.com" }',
     "ping": '{ host = "192.0.2.1" }',
     "link": '{ interface = "eth1" }',
     "exec": '{ command = ["pgrep", "-x", "haproxy"] }',

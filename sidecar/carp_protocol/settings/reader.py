@@ -28,12 +28,14 @@ from carp_protocol.packets.auth import PASSWORD_LENGTH, STRICT_KEY_LENGTH
 from carp_protocol.settings.config import (
     DEFAULT_DETECTION,
     DEFAULT_INTERVAL_S,
+    DNS_RESPONSE_CODES,
     PATIENT_INTERVAL_S,
     SHORTEST_FENCED_S,
     Action,
     Authentication,
     Detection,
     Dialect,
+    Dns,
     Fence,
     GroupConfig,
     HealthCheck,
@@ -65,6 +67,7 @@ from carp_protocol.settings.routes import parse_reply_route, parse_route, parse_
 from carp_protocol.settings.table import (
     ACTIONS,
     AUTHENTICATION,
+    DNS,
     GROUP,
     HEALTH_CHECK,
     HTTP_GET,
@@ -646,6 +649,8 @@ def _read_action(fields: Fields) -> Action:
         return TcpSocket(port=1)
     if actions[0] == "http_get":
         return _read_http_get(fields.table("http_get"))
+    if actions[0] == "dns":
+        return _read_dns(fields.table("dns"))
     action: Action = _read_table(fields.table(actions[0]), ACTIONS[actions[0]])
     return action
 
@@ -656,6 +661,15 @@ def _read_http_get(fields: Fields) -> HttpGet:
     if has_space_or_control or not request.path.startswith("/"):
         fields.problem("path", f"{request.path!r} must begin with / and hold no spaces")
     return request
+
+
+def _read_dns(fields: Fields) -> Dns:
+    query: Dns = _read_table(fields, DNS)
+    for code in query.response_codes:
+        if code not in DNS_RESPONSE_CODES:
+            codes = ", ".join(DNS_RESPONSE_CODES)
+            fields.problem("response_codes", f"{code!r} is not one of {codes}")
+    return query
 
 
 def _read_headers(fields: Fields) -> list[tuple[str, str]]:

@@ -1,8 +1,9 @@
 """Polls the backups of a Strict group, so that the master's status says whether a failover works.
 
 Backups send no adverts. The client list tells a master about them, but a gateway has no such list.
-Its master therefore asks every few seconds which members would take over. Polls and answers never
-reach the election, and they do not interrupt the fast path of the adverts.
+Its master therefore asks every few seconds which members would take over. So does the master of a
+group with checks at the virtual IPs, to learn their results. Polls and answers never reach the
+election, and they do not interrupt the fast path of the adverts.
 
 The answers to one poll replace those to the poll before. After a change, the master polls more
 often for a while, so that a single lost packet shows only briefly.
@@ -21,6 +22,7 @@ from carp_protocol.packets.poll import is_poll_untrusted
 from carp_protocol.packets.strict import Extension, StrictCodec
 from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.group.state import GroupState
+from carp_sidecar.group.virtual_ip_checks import Address, VirtualIpChecks
 
 SETTLE_S = 10.0
 """How long after a change the poll results may be wrong, as during a reload of all hosts.
@@ -41,6 +43,8 @@ class Answer(NamedTuple):
     demotion: int
     advskew: int
     has_other_addresses: bool
+    unanswered: Address | None = None
+    """A virtual IP at which one of the backup's health checks fails."""
 
 
 class PolledBackup(NamedTuple):
@@ -56,13 +60,16 @@ class BackupPoll:
     ``transmit`` sends packets on each path of the group.
     """
 
-    def __init__(self, group: GroupState, transmit: Callable[[list[bytes]], object]) -> None:
+    def __init__(
+        self, group: GroupState, transmit: Callable[[list[bytes]], object], checks: VirtualIpChecks
+    ) -> None:
         self.backups: dict[int, PolledBackup] = {}
         """The backups that answer this master, by their sender ID."""
         self.changed_at: float | None = None
         """When polling began, or a backup appeared or disappeared. None while nothing is polled."""
         self._group = group
         self._transmit = transmit
+        self._checks = checks
         self._nonce = 0
         self._sent_at = 0.0
         self._due_at = 0.0
@@ -85,7 +92,9 @@ class BackupPoll:
             self.hurry()
         if now < self._due_at:
             return
-        if group.services.needs_backup_poll(group.config.name):
+        # In a cluster, each backup reports its results to the operator.
+        needs_results = self._checks and not group.config.is_from_operator
+        if needs_results or group.services.needs_backup_poll(group.config.name):
             self._poll(now)
         else:
             self._stop()
@@ -138,7 +147,7 @@ class BackupPoll:
         would_take_over = engine.state is State.BACKUP and follows_sender and engine.may_be_master
         # Anybody can replay a poll, so the answers have a rate limit.
         if would_take_over and self._answer_limit.take(self._group.now()):
-            self._send(strict.poll_answer(engine.rank, poll))
+            self._send(strict.poll_answer(engine.rank, poll, self._checks.unanswered()))
 
     def _send(self, packet: bytes) -> None:
         """Send a packet like an advert. It does not count as one in the metrics."""
@@ -166,4 +175,5 @@ def _read_answer(strict: StrictCodec, header: Header, extension: Extension, sour
         demotion=header.demotion,
         advskew=header.advskew,
         has_other_addresses=extension.fingerprint != strict.fingerprint,
+        unanswered=extension.unanswered,
     )

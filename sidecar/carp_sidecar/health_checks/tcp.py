@@ -11,6 +11,8 @@ import socket
 import ssl
 from collections.abc import Callable, Sequence
 
+from carp_sidecar.health_checks.resolver import SocketAddress, socket_address
+
 _HEAD_START_S = 0.25
 """How long we wait for one address of a host name before we also try the next one."""
 _READ_BYTES = 8192
@@ -57,14 +59,14 @@ async def _connect_to(address: str, port: int) -> socket.socket:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     connection = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
-        await _establish(connection, (address, port))
+        await _establish(connection, socket_address(address, port))
     except BaseException:
         connection.close()
         raise
     return connection
 
 
-async def _establish(connection: socket.socket, target: tuple[str, int]) -> None:
+async def _establish(connection: socket.socket, target: SocketAddress) -> None:
     """Connect, without a round of the event loop if the server is on this host.
 
     The kernel then finishes the handshake during the first call, and a second call reports that.

@@ -136,11 +136,11 @@ REFUSED_AT_APPLY = [
         "In and NotIn need values; Exists and DoesNotExist take none",
     ),
     Refused("a preference without labels", _with(preferredNodes=[{}]), "give matchLabels or matchExpressions"),
-    Refused("a check without an action", _check(), "give exactly one of httpGet, tcpSocket, ping, link and exec"),
+    Refused("a check without an action", _check(), "give exactly one of httpGet, tcpSocket, dns, ping, link and exec"),
     Refused(
         "a check with two actions",
         _check(tcpSocket={"port": 80}, exec={"command": ["/bin/true"]}),
-        "give exactly one of httpGet, tcpSocket, ping, link and exec",
+        "give exactly one of httpGet, tcpSocket, dns, ping, link and exec",
     ),
     Refused("a check every two hours", _check(tcpSocket={"port": 80}, period="2h"), "give a duration from 10ms to 1h"),
     Refused("a check without a port", _check(tcpSocket={}), "port: Required value"),

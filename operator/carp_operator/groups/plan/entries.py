@@ -94,6 +94,12 @@ def entries_for(
     config = replace(node_ports.complete(group), vhid=vhid)
     document: GroupEntry = camel(group_to_document(config))
     document["authentication"] = authentication
+    if group.made:
+        # A pool's addresses belong to Services of all kinds, and kube-proxy would answer a backup's
+        # query itself.
+        for check in document.get("healthChecks", ()):
+            if "dns" in check:
+                check.setdefault("atVirtualIp", False)
     peers = _peers_of(group, members, nodes, before) if group.peer_mode is PeerMode.UNICAST else {}
     if peers and not any(peers.values()):
         # A unicast group with one member has no peers. Without this flag, the sidecar would treat

@@ -12,7 +12,7 @@ from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import API_ADDRESS_ANNOTATION
 from carp_operator.api.node import Node
 from carp_protocol.settings.caveats import MORE_THAN_A_HOST, draining_caveat
-from carp_protocol.settings.config import HttpGet, Ping, SidecarConfig, TcpSocket
+from carp_protocol.settings.config import Ping, ServerAction, SidecarConfig
 from carp_protocol.settings.kinds import Usage
 
 NO_PREFERRED_NODE = (
@@ -87,7 +87,7 @@ def prefers_no_node(group: CarpGroup, nodes: Iterable[Node]) -> bool:
 
 def _check_hosts(group: CarpGroup) -> Iterator[str]:
     for check in group.config.health_checks:
-        if not isinstance(check.action, HttpGet | TcpSocket | Ping):
+        if not isinstance(check.action, ServerAction | Ping):
             continue
         if MORE_THAN_A_HOST.applies(
             Usage(check.action.host, check.action, group.config, SidecarConfig())

@@ -95,7 +95,8 @@ def describe_failure(check: str, error: str, entry: Mapping[str, Any]) -> str:
     if check in (ENDPOINT_CHECK, KUBE_PROXY_CHECK):  # The user has not chosen their ports.
         return error
     settings = {one["name"]: one for one in entry.get("healthChecks", ())}.get(check, {})
-    port = (settings.get("httpGet") or settings.get("tcpSocket") or {}).get("port")
+    action = settings.get("httpGet") or settings.get("tcpSocket") or settings.get("dns") or {}
+    port = action.get("port")
     return f"{error} (port {port})".lstrip() if port else error
 
 

@@ -78,7 +78,8 @@ def _member_warnings(report: GroupReport) -> Iterator[tuple[NodeWarning, Origin]
         yield NodeWarning(Note.WARNING, message, report.name), Origin(report.fence.reason)
     for message, code in report.coded_warnings:
         if (rule := rule_of(code)).is_listed:
-            yield NodeWarning(Note.WARNING, message, report.name, rule.is_risk), Origin(code=code)
+            warning = NodeWarning(Note.WARNING, message, report.name, rule.is_risk, rule.is_urgent)
+            yield warning, Origin(code=code)
 
 
 def _detour_warnings(detour: DetourReport, ready_nodes: Container[str]) -> Iterator[NodeWarning]:

@@ -4,7 +4,9 @@ import math
 from dataclasses import dataclass
 from typing import Any
 
+from carp_protocol.settings.durations import parse_duration_s
 from carp_sidecar.importer.keepalived import scripts, values
+from carp_sidecar.importer.keepalived.lookups import lookup
 from carp_sidecar.importer.keepalived.report import Report
 from carp_sidecar.importer.keepalived.statements import Statement
 
@@ -26,6 +28,7 @@ class Check:
 
 def read_script(block: list[Statement], report: Report) -> Check | None:
     """Convert a ``vrrp_script``. Returns None if it specifies no program that kubecarp can run."""
+    words: list[str] = []
     action: dict[str, Any] = {}
     # These are keepalived's defaults.
     threshold = 1
@@ -35,7 +38,8 @@ def read_script(block: list[Statement], report: Report) -> Check | None:
         try:
             match statement.keyword:
                 case "script":
-                    action = scripts.action(scripts.command(statement, report))
+                    words = scripts.command(statement, report)
+                    action = scripts.action(words)
                 case "interval":
                     settings["period"] = values.seconds(statement.value, 0.01, _MAX_DURATION_S)
                 case "timeout":
@@ -60,6 +64,9 @@ def read_script(block: list[Statement], report: Report) -> Check | None:
     # Without a timeout, keepalived gives the script a whole interval.
     if not settings["timeout"]:
         settings["timeout"] = settings["period"]
+    if words and (translated := lookup(words)):  # The command may give up earlier.
+        own_timeout = f"{translated.timeout_s}s"
+        settings["timeout"] = min(str(settings["timeout"]), own_timeout, key=parse_duration_s)
     return Check(action | _without_defaults(settings), weight) if action else None
 
 

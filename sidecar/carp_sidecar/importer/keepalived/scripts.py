@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from carp_sidecar.importer.keepalived import values
+from carp_sidecar.importer.keepalived.lookups import lookup
 from carp_sidecar.importer.keepalived.report import Report
 from carp_sidecar.importer.keepalived.statements import Statement
 from carp_sidecar.runtime.sandbox import SHIPPED, folder_around, paths_in
@@ -130,8 +131,11 @@ def action(words: list[str]) -> dict[str, Any]:
 
     Raises ValueError.
 
-    Common tests of a TCP port or with ping become built-in checks, which start no process.
+    Common tests of a TCP port, a DNS server or with ping become built-in checks, which start no
+    process.
     """
+    if translated := lookup(words):
+        return {"dns": translated.dns}
     program = words[0] if words[0].startswith("<") else posixpath.basename(words[0])
     text = " ".join([program, *words[1:]])
     if match := _TCP.fullmatch(text):

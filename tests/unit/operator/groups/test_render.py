@@ -46,6 +46,7 @@ FULL: dict[str, Any] = {
     "fence": "Required",
     "resetAfter": "Never",
     "drainFor": "5m",
+    "udpReplyPorts": [1812],
     "nodePorts": "Closed",
     "healthChecks": [
         {
@@ -61,6 +62,11 @@ FULL: dict[str, Any] = {
             },
         },
         {"name": "gateway", "ping": {"host": "192.0.2.1", "interface": "eth1"}},
+        {
+            "name": "dns",
+            "dns": {"name": "a.example", "type": "MX", "protocol": "TCP", "responseCodes": ["NXDOMAIN"], "port": 54},
+            "atVirtualIp": True,
+        },
         {"name": "uplink", "link": {"interface": "eth1"}},
         {"name": "slow-uplink", "link": {"interface": "eth2"}, "failureThreshold": 3},
         {
