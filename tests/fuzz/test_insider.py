@@ -42,6 +42,7 @@ EXTENSIONS = st.builds(
     list_check=st.none() | st.builds(ListCheck, nonce=U64),
     full_demotion=st.none() | U32,
     fingerprint=st.binary(max_size=16),
+    unanswered=st.none() | st.ip_addresses(),
 )
 
 

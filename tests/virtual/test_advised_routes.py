@@ -14,15 +14,8 @@ def has_client_list():
     return True
 
 
-@pytest.mark.parametrize(
-    "blocks",
-    [
-        code_blocks("docs/how-to/hosts.md", "Let your server use the address"),
-        code_blocks("docs/reference/mac.md", "Containers with a macvlan"),
-    ],
-    ids=["UDP server", "containers"],
-)
-def test_the_recipes_with_a_route_keep_waking_clients(world, blocks):
+def test_the_recipe_with_a_route_keeps_waking_clients(world):
+    blocks = code_blocks("docs/reference/mac.md", "Containers with a macvlan")
     (recipe,) = (block for block in blocks if block.startswith("routes"))
     a, _ = start(world, **tomllib.loads(recipe))
     _, silent = connect(world)

@@ -33,7 +33,9 @@ def full_status() -> dict[str, object]:
     faults = [{"reason": "NoBackup", "message": "", "lasting": True}]
     master["failover"] = {"known": True, "successor": None, "faults": faults}
     master["sync_group"] = {"name": "gateway", "apart_s": 0.0}
-    return status_document(group_status(health_checks=checks, hook_failure="", draining=draining), master)
+    at_address = [{"name": "dns", "address": "192.0.2.10", "passing": False, "message": "Connection refused"}]
+    backup = group_status(health_checks=checks, virtual_ip_checks=at_address, hook_failure="", draining=draining)
+    return status_document(backup, master)
 
 
 def samples(

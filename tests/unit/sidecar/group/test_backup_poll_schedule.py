@@ -8,6 +8,7 @@ import pytest
 from carp_protocol.fitness import Fitness
 from carp_sidecar.daemon.failover_status import polled_status
 from carp_sidecar.group.backup_poll import BackupPoll
+from carp_sidecar.group.virtual_ip_checks import VirtualIpChecks
 from simulation.members import address_of, cluster, run_together
 
 TICK_S = 0.5
@@ -26,7 +27,7 @@ class Host:
         self.outbox = []
         self.sent_at = []
         self.is_cut_off = False
-        self.poll = BackupPoll(self, self._transmit)
+        self.poll = BackupPoll(self, self._transmit, VirtualIpChecks(self, health=None))
 
     def now(self):
         return self.member.now
