@@ -11,6 +11,11 @@ a change decides anything. Among the candidates:
 
 Without a candidate, the prefix stays. The status stores the order in which the prefixes appeared,
 so a restart of the operator changes nothing.
+
+The prefixes of one interface of each node count. That is the interface that the pool or group
+names, or that of its other addresses, or else that of the node's InternalIP. If two prefixes appear
+together, the one wins that is already in use, by this object or else by another pool, group or
+Service. If there never was a prefix, the IPv6 addresses wait.
 """
 
 from collections import Counter

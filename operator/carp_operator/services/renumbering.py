@@ -6,6 +6,10 @@ moves like any Service that requests another address.
 
 kube-proxy forwards only the addresses in a Service's status. So the former address stays there,
 after the new one, while its prefix is valid, unless the new one needs its VHID.
+
+While a former prefix is valid, the addresses of Services in it need groups and VHIDs of their own,
+unless the pool names its interface. If no VHID is free for the new addresses, the former ones are
+removed early, and the IPv6 addresses pause meanwhile. IPv4 addresses stay where they are.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

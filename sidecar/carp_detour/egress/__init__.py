@@ -25,4 +25,16 @@ Read ``plan.py`` first, which decides from the view what this node should do. ``
 and ``guard_rules.py`` build the nftables rules, and ``outdated.py`` finds the open connections that
 contradict them. ``part.py`` does the IO, with the help of ``network.py``, ``guards.py``,
 ``port_meter.py`` and ``connections.py``.
+
+These limits are known, besides those in the manual:
+
+- The probes test neither the forwarding rules of the routers nor the destination.
+- A master that has rebooted, and whose agent has not reached the API server, sends no reset for an
+  unknown connection at a port from 1024 up. That lasts for up to ten minutes.
+- Each connection needs a conntrack entry on its node, as it does without egress. A full table also
+  stops the probes.
+- In a group with the MAC of the interface, the fence of a hung master also holds up the replies for
+  that node's pods, until the sidecar is restarted after a minute.
+- On the newest kernels, an IPv4 datagram that fits the MTU of the nodes but not that of the pods is
+  refused with an ICMP error, instead of being fragmented.
 """

@@ -1,4 +1,9 @@
-"""Finds the devices and MACs for the guards of a plan, and decides which connections wait."""
+"""Finds the devices and MACs for the guards of a plan, and decides which connections wait.
+
+Kubernetes lists only the pod addresses in the families of the Service. In the other family, a node
+therefore recognizes a pod by its MAC, which needs a CNI plugin that attaches pods with Ethernet
+devices such as veth.
+"""
 
 from collections.abc import Container, Iterable
 

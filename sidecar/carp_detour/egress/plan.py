@@ -3,6 +3,23 @@
 That state says which local pods get which source address and ports, which pods must not leave
 without it, and to which node the replies for each port are forwarded. This module also builds the
 node's egress reports.
+
+The pods are those in the EndpointSlices that Kubernetes derives from the Service's selector, ready
+or not. The traffic policy makes no difference. While the API server is down, each node keeps its
+last list.
+
+Egress leaves a connection alone if it:
+
+- goes to a virtual IP, an address of a node, or the ``podCIDRs`` of a Node
+- is routed through any address of another node
+- leaves through an interface that is not in the network of the address, such as the tunnel of a CNI
+  plugin, unless the default route or the route to one of the ``kubecarp.io/egress-destinations``
+  uses that interface
+
+kubecarp knows up to 256 addresses that the nodes have besides those in their Node objects. Further
+ones do not count as addresses of a node. If a pod connects to a Service, these rules apply to the
+address of the endpoint that it reaches. A change of these settings applies to running UDP flows and
+pings too. An established TCP connection keeps its source, and ends if its pod loses the address.
 """
 
 from collections.abc import Container, Iterable, Mapping

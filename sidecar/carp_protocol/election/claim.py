@@ -22,6 +22,8 @@ busy masters are equal, because either would lose clients, and so the priority d
 
 A later term assumes that the former master has lost its clients. If clients have kept reaching that
 master, it *matches* the later claim as soon as it hears it, and again the priority decides.
+
+A successor does not notice the clients whose packets an XDP program handles.
 """
 
 import math

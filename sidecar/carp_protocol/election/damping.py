@@ -14,6 +14,9 @@ only resets the clients. So every member records the masters that have timed out
 
 Only timeouts count, because a slow server still serves some clients. A master that is dead, or
 whose check fails in any other way, is always replaced at once.
+
+The limits apply only in Strict mode, and only to a check that is ``critical`` or demotes by 128 or
+more. They do not apply with ``demotion = "Exclude"``.
 """
 
 import math

@@ -24,6 +24,9 @@ then hands over or parks the addresses itself.
 
 While the addresses are parked, no process is there to step down if a backup takes over. So the
 fence gets a rule that silences the addresses when the new master announces them.
+
+``helm uninstall`` parks nothing. If a node loses its pod for good while the DaemonSet stays, an
+unused device and nftables tables remain until the next boot.
 """
 
 import asyncio

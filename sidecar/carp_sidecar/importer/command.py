@@ -2,6 +2,11 @@
 
 It reads the user's files, detects their format, and passes them to the converter for keepalived or
 to the one for the BSDs and ucarp.
+
+The command recognizes files by their content and runs none of them. It exits with 0 if it
+translated everything, with 1 if it lists statements to review, and with 2 if it could not read or
+write a file or found no usable group. It keeps a file that it changes as ``NAME.1.bak``, or with
+the next free number. All files together may expand to 8 MB.
 """
 
 import re

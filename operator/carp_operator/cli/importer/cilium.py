@@ -1,4 +1,12 @@
-"""Translates the address pools and the L2 announcement policies of Cilium."""
+"""Translates the address pools and the L2 announcement policies of Cilium.
+
+A pool that is ``disabled`` gets ``autoAssign: false``. A selector for
+``io.kubernetes.service.namespace`` becomes the ``namespaceSelector``, and the ``interfaces`` of a
+policy become ``group.interface.pattern``.
+
+BGP, ``externalIPs``, ``io.kubernetes.service.name``, and a policy for only some Services of a pool
+have no counterpart.
+"""
 
 import difflib
 from collections.abc import Iterator

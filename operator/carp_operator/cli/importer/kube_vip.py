@@ -2,6 +2,13 @@
 
 The cloud provider's ConfigMap has the ranges, and kube-vip's pods have the nodes and the interface.
 kube-vip itself has no pools, and serves every address that a Service asks for.
+
+The global ranges become the pool ``global``, without ``.0`` and ``.255``, and those of a namespace
+become a pool with its name. As in kube-vip, ``cidr-global`` hides every range. Addresses that
+Services ask for outside of these become the pool ``fixed``, with ``autoAssign: false``.
+
+``allow-share-*`` for new Services, ``search-order``, BGP, routing tables, WireGuard, UPnP and DHCP
+have no counterpart.
 """
 
 import re

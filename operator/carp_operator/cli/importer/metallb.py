@@ -1,4 +1,19 @@
-"""Translates the IPAddressPools and L2Advertisements of MetalLB."""
+"""Translates the IPAddressPools and L2Advertisements of MetalLB.
+
+These settings change in the translation:
+
+- ``avoidBuggyIPs`` becomes ranges without ``.0`` and ``.255``.
+- The priorities are numbered again in the same order, because kubecarp tries the highest number
+  first.
+- If one selector cannot express the namespaces and Services of a pool, the pool names the
+  namespaces that match now, or gets a wider selector and ``autoAssign: false``.
+- Of several ``interfaces``, a node uses the one in the subnet of the address.
+- ``preferredNodeSelectors`` becomes ``group.preferredNodes``, with an entry for each sum of
+  weights.
+
+BGP, the ``serviceSelectors`` of an L2Advertisement, and the formats before MetalLB 0.13 have no
+counterpart.
+"""
 
 from collections.abc import Collection, Iterable, Sequence
 

@@ -9,6 +9,9 @@ During the grace period, the status still lists the node for a spread address. I
 clients, because the rules that its detour leaves in the kernel tell the master so. A dead host is
 not noticed any later, because the master's pings and the Node object reveal it. ``kubectl carp
 status`` reads the CarpNodes directly, and shows a restart at once.
+
+A sidecar that stops a second time within ten minutes gets no grace period. A cordon or a change of
+the group also brings the status up to date.
 """
 
 from collections.abc import Mapping

@@ -9,6 +9,18 @@ So each former master *claims* its connections when it meets a master, which app
 - Of two former masters, the one that stepped down later has the connection.
 - The master loses what it has kept from an earlier time, but only to a host that stepped down later
   than it did.
+
+The older of the two connections is closed, and the client's packets can be delayed until then. If
+the old connection was still draining, its host counts it as reset. A working connection can be
+closed by mistake in two cases:
+
+- The address returns to the host with the old connection, and leaves it again before the other host
+  has reported its connections.
+- Containers on two members have the same address, as on Docker's default network, and connect to
+  the virtual IP from the same port.
+
+The client of a container can still hang after a further move in a group without ``drain_for``,
+because kubecarp then does not delete the old conntrack entry.
 """
 
 import math

@@ -1,4 +1,8 @@
-"""The phase after a planned handover: the former master says which connections cannot continue."""
+"""The phase after a planned handover: the former master says which connections cannot continue.
+
+If the former master is about to take the address back, as after a restart with preemption, its idle
+connections are reset only after 4 s. They survive if the address has returned by then.
+"""
 
 import asyncio
 from collections.abc import Collection, Sequence

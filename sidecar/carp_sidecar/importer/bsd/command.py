@@ -1,4 +1,15 @@
-"""Runs ``carp-sidecar import`` for the CARP settings of a BSD, OPNsense, pfSense or ucarp."""
+"""Runs ``carp-sidecar import`` for the CARP settings of a BSD, OPNsense, pfSense or ucarp.
+
+``import`` does not print passwords. It writes each one to a file with mode 600 beside the new
+configuration, or into the folder that you name with ``--passwords``. Without ``--output`` and
+``--passwords``, it writes no password file. A password file has the bytes that the other host
+really uses, which can differ from what you typed there:
+
+- The BSDs use only the first 19 bytes.
+- OPNsense and pfSense remove spaces, and put a backslash before each quote and backslash.
+- A VHID without a password gets a single zero byte, which gives the same signature. A CarpGroup
+  needs a real password.
+"""
 
 import tomllib
 from argparse import Namespace

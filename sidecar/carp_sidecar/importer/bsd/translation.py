@@ -1,6 +1,13 @@
 """Converts the CARP groups of an imported BSD or ucarp host to the settings of kubecarp.
 
 A host that has a fault demotes itself by sending a higher advskew in its adverts.
+
+The translation finds the interface by its subnet, and puts VHIDs that are demoted together into a
+``sync_group``. It lists pfsync and scripts without translating them, and leaves out a VHID with
+``balancing``, ``carpnodes`` or ``carpver 3``. A VHID is left out if one of its addresses or numbers
+cannot be read, because such a group would become a second master. ``--join`` keeps the advskew
+below 240 if there is room, because a demoted FreeBSD sends 240. ``import`` lists a setting whose
+value depends on a command, a condition or an unknown variable.
 """
 
 import re
