@@ -42,7 +42,7 @@ def reference() -> str:
         "",
         (
             "Group `kubecarp.io`, version `v1alpha1`. `kubectl explain carp.spec` also shows the "
-            "[old names](compatibility.md#old-names)."
+            "[old names](../how-to/upgrade.md#old-names)."
         ),
         (
             "Selectors have the usual fields of Kubernetes. `kubectl explain carp.status` and "
@@ -94,7 +94,7 @@ def _fields(schema: Schema, path: str) -> Iterator[tuple[str, str, str]]:
                 for child, default in _other_defaults(field)
             )
         yield here, _kind(field), text
-        if here != "group" and not name.endswith("Selector"):
+        if here != "group" and not name.endswith(("Selector", "preferredNodes")):
             yield from _fields(field, here)
             yield from _fields(field.get("items", {}), f"{here}[]")
 

@@ -13,13 +13,10 @@ from carp_protocol.reason import Reason as TransitionReason
 _ENUMS = {
     "conditions": reasons.ConditionType,
     "groups": reasons.Reason,
-    "members": reasons.MemberReason,
     "services": reasons.ServiceReason,
     "pools": reasons.PoolReason,
     "spread": reasons.SpreadReason,
     "egress": EgressReason,
-    "events": reasons.EventReason,
-    "notes": reasons.Note,
     "transitions": TransitionReason,
 }
 

@@ -47,7 +47,7 @@ GROUP_PAGE = "docs/tutorials/first-group.md"
 (SHARE,) = code_blocks(GROUP_PAGE, "5. Share two addresses between two nodes")
 (DELETE_GROUPS,) = code_blocks(GROUP_PAGE, "Clean up")
 
-# The nodes cannot pull nginx, so they run the web server that docs/how-to/test-cluster.md suggests.
+# The nodes cannot pull nginx, so they run the web server that tests/README.md suggests.
 IN_THE_LAB = {
     "192.0.2.200-192.0.2.209": "10.77.0.101-10.77.0.110",
     "192.0.2.1": "10.77.0.5",

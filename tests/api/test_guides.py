@@ -46,7 +46,7 @@ def test_a_single_control_plane_node_serves_a_service_and_reports_no_backup(oper
 
 
 def test_a_service_gets_an_address_of_each_family_and_then_the_chosen_ones(agents, control_plane, api):
-    ask_for_both, choose = code_blocks("docs/how-to/ipv6.md", "For Services")
+    ask_for_both, choose = code_blocks("docs/how-to/services.md", "Use IPv6 and dual stack")
     api.create(carp_pool("lan", "10.77.0.200-10.77.0.209", spread="TCP"))
     api.create(service())
     paste(control_plane, ask_for_both)

@@ -78,6 +78,6 @@ def test_files_are_checked_against_the_services_of_a_pipe(
     api.apply(service("outside", loadBalancerIP="10.77.1.1"))
     pool = custom("metallb.io/v1beta1", "IPAddressPool", "lan", addresses=["10.77.0.192/28"])
     (tmp_path / "metallb.yaml").write_text(yaml.safe_dump(pool))
-    (command,) = code_blocks("docs/reference/import.md", "Load balancers")
+    (command,) = code_blocks(GUIDE, "Import manifests from Git")
     output = run_guide(control_plane, f"{command.strip()} 2>&1 || test $? = 1", tmp_path)
     assert "Service default/outside: would get no address: 10.77.1.1 is in no CarpPool" in output

@@ -108,7 +108,7 @@ RESET_SYSCTLS = ("arp_ignore=0", "arp_announce=0", "rp_filter=1", "forwarding=1"
 _BEYOND_THE_FENCE = ("arp_ignore=0", "stop", "starve", "kill-both")
 """A round gives a host at most one of these faults.
 
-Only a running sidecar can restore arp_ignore. docs/reference/election.md lists that among the limits of the fence.
+Only a running sidecar can restore arp_ignore. fencing/fence.py lists that among the limits of the fence.
 """
 
 

@@ -71,7 +71,7 @@ def test_the_clients_of_the_only_pod_outlast_a_long_pause_of_its_node(web, polic
 
 def test_the_commands_of_the_guide_keep_connections_through_a_pause_of_15_s(web):
     with placed_service(web, (1, 1, 1), "Cluster", "None") as address:
-        for command in code_blocks("docs/how-to/pauses.md", "In Kubernetes"):
+        for command in code_blocks("docs/explanation/connections.md", "In Kubernetes"):
             web.plane.run(*shlex.split(command))
         spreading.wait_serving(web, address, 3)
         wait_detours(web, address)

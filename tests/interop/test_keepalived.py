@@ -2,7 +2,7 @@
 
 VRRP and CARP share the IP protocol, the multicast group and the MAC prefix, and nothing else.
 
-Also the move from one to the other, with the files and in the order of docs/how-to/migrate-from-keepalived.md.
+Also the move from one to the other, in the order of docs/how-to/migrate-from-keepalived.md.
 """
 
 import re
@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from carp_sidecar.importer.keepalived.command import convert
-from lab.documentation import code_blocks
+from lab.fakes.keepalived_configurations import KEEPALIVED_CONF, SIDECAR_TOML
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
 from lab.hosts.peers import Keepalived
@@ -26,7 +26,6 @@ pytestmark = [pytest.mark.needs("netns"), pytest.mark.needs("keepalived")]
 
 VRRP_ADDRESS = "10.77.0.120"
 SAME_NUMBER = 5
-KEEPALIVED_CONF, SIDECAR_TOML = code_blocks("docs/how-to/migrate-from-keepalived.md", "Translate the configuration")[:2]
 
 
 @pytest.mark.parametrize("priority", [255, pytest.param(1, marks=pytest.mark.acceptance)])

@@ -27,7 +27,7 @@ socketserver.TCPServer(("127.0.0.1", 8008), Handler).serve_forever()
 
 @pytest.mark.slow
 def test_ipv4_ipv6_and_link_local_addresses_move_together(lab):
-    (shown,) = code_blocks("docs/how-to/ipv6.md", "On Linux hosts")
+    (shown,) = code_blocks("docs/how-to/hosts.md", "Use IPv6")
     settings = tomllib.loads(shown.replace("192.0.2.10", VIP4).replace("2001:db8::10", VIP6))
     a, b = start_cluster(lab, **STEADY, **settings, mac_address="Auto")
     hand_over(a, b)
@@ -38,7 +38,7 @@ def test_ipv4_ipv6_and_link_local_addresses_move_together(lab):
 @pytest.fixture
 def database(lab):
     """A file that names the primary, at first nobody, and two members with the group of the guide."""
-    (shown,) = code_blocks("docs/how-to/database.md", "Configure the group")
+    (shown,) = code_blocks("docs/how-to/health-checks.md", "Follow the primary of a database")
     (settings,) = tomllib.loads(shown.replace("192.0.2.10", VIP4))["group"]
     del settings["authentication"]
     primary = lab.directory / "primary"

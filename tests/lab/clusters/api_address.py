@@ -68,7 +68,7 @@ class CarpGroupCluster(StackedCluster):
         return adapt_to_lab(blocks).replace(" charts/kubecarp ", f" {self.release.chart} ")
 
     def install_script(self):
-        return self.adapt(code_blocks(AS_GROUP, "Prepare the installation"))
+        return self.adapt(code_blocks(AS_GROUP, "Install the chart"))
 
     def reset_script(self):
         return code_blocks(OPERATING, "Reset or replace a node")

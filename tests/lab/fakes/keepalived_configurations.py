@@ -9,6 +9,11 @@ from carp_sidecar.importer.keepalived.command import convert
 from carp_sidecar.importer.keepalived.report import Report
 
 CONFIGURATIONS = sorted((Path(__file__).parents[2] / "unit/sidecar/importer/keepalived").glob("*.conf"))
+_MOVE = Path(__file__).parent / "keepalived_move"
+KEEPALIVED_CONF = (_MOVE / "keepalived.conf").read_text()
+"""The file of the first of two hosts that move from keepalived to kubecarp."""
+SIDECAR_TOML = (_MOVE / "sidecar.toml").read_text()
+"""What the import makes of that file."""
 
 
 def convert_file(path: Path) -> tuple[str, Report]:

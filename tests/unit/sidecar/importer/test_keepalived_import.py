@@ -11,8 +11,7 @@ from carp_sidecar.cli import main
 from carp_sidecar.importer.keepalived.command import convert
 from carp_sidecar.importer.keepalived.expansion import NotKeepalived, expand
 from carp_sidecar.importer.keepalived.statements import Statement, parse
-from lab.documentation import code_blocks
-from lab.fakes.keepalived_configurations import CONFIGURATIONS, convert_file
+from lab.fakes.keepalived_configurations import CONFIGURATIONS, KEEPALIVED_CONF, SIDECAR_TOML, convert_file
 from unit.sidecar.importer.translation import INSTANCE, translate
 
 LINK = {"name": "link-eth1", "link": {"interface": "eth1"}}
@@ -327,12 +326,15 @@ def test_a_sync_group_may_list_its_members_without_a_block():
     assert [group["sync_group"] for group in groups] == ["both", "both"]
 
 
-def test_the_manual_shows_what_the_command_writes() -> None:
-    old, new, listed = code_blocks("docs/how-to/migrate-from-keepalived.md", "Translate the configuration")[:3]
-    toml, report = convert("/etc/keepalived/keepalived.conf", old, host="a", read_files=lambda _: [])
-    assert toml == new
+def test_a_typical_file_is_translated_with_one_note() -> None:
+    toml, report = convert("/etc/keepalived/keepalived.conf", KEEPALIVED_CONF, host="a", read_files=lambda _: [])
+    assert toml == SIDECAR_TOML
     [(line, keyword, why)] = report.left
-    assert listed == f"{line.place}: {keyword}: {why}\n"
+    assert f"{line.place}: {keyword}: {why}" == (
+        "/etc/keepalived/keepalived.conf:27: track_script: If this check fails, keepalived moves the address only to a "
+        "host that has a priority above 90 with its weights. kubecarp moves it to any healthy host. Remove the check "
+        "if the address should stay"
+    )
 
 
 def test_the_import_command_converts_a_keepalived_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
