@@ -1,5 +1,6 @@
 """A split ends with the master that the clients use. tests/virtual/test_splits.py has all cases."""
 
+import asyncio
 import contextlib
 import socket
 import time
@@ -7,6 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from carp_protocol.settings.config import Dns, HealthCheck, TcpSocket
+from carp_sidecar.health_checks.monitor import run_once
+from carp_sidecar.health_checks.sockets import asks_virtual_ip
+from carp_sidecar.kernel.links import Links
 from carp_sidecar.packets.client_sensor import ClientSensor
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import VIP4, VIP6, hand_over, start_cluster, wait_single_master
@@ -37,6 +42,24 @@ def test_the_sensor_counts_only_packets_for_virtual_addresses_and_macs(lab):
         for number, target in enumerate([*counted.items()] * 10, 1):
             send(*target)
             wait_until(lambda number=number: sensor.count() == number, LIMIT_S, f"the packet for {target} counts")
+
+
+@pytest.mark.parametrize("version", [4, 6])
+@pytest.mark.parametrize("kind", [Dns, TcpSocket])
+def test_the_sensor_does_not_take_the_check_of_a_backup_for_a_client(lab, version, kind):
+    host = lab["a"].namespace
+    address = lab["a"].address(version)
+    interface = SimpleNamespace(name="eth0", index=host.call(socket.if_nametoindex, "eth0"), mac=lab["a"].port().mac)
+
+    async def check(*, as_backup):
+        asks_virtual_ip.set(as_backup)
+        return await run_once(HealthCheck(name="x", action=kind(host=address, port=53), timeout_s=LIMIT_S), Links())
+
+    with contextlib.closing(ClientSensor(interface, lambda: ((), [address]))) as sensor:
+        host.call(sensor.count)
+        for as_backup, count in (True, 0), (False, 1):
+            assert lab["b"].namespace.call(asyncio.run, check(as_backup=as_backup)) == (False, "Connection refused")
+            assert sensor.count() == count
 
 
 def test_the_sensor_leaves_no_old_packets_for_a_later_count(lab):

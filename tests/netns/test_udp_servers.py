@@ -135,8 +135,8 @@ class Runtime:
         return [line.split()[-1] for line in lines]
 
 
-@pytest.mark.parametrize("asks_in_between", [True, False])
-def test_a_client_that_keeps_its_port_reaches_the_new_container(lab, asks_in_between):
+@pytest.mark.parametrize("is_forgotten", [True, False], ids=["untranslated", "translated to the old one"])
+def test_a_client_that_keeps_its_port_reaches_the_new_container(lab, is_forgotten):
     runtime = Runtime(lab)
     runtime.change("-A", 2)
     Sidecar(lab, lab["a"], [group(**STEADY)]).start().wait_state("MASTER")
@@ -148,21 +148,30 @@ def test_a_client_that_keeps_its_port_reaches_the_new_container(lab, asks_in_bet
         with echo_server(lab["container2"]):
             wait_until(is_answered, WAIT_S, "the first container answers")
         runtime.change("-D", 2)
-        if asks_in_between:
-            wait_until(lambda: not runtime.flow_ids(), WAIT_S, "the flow to the old container is gone")
-            assert not is_answered()
+        if is_forgotten:
+            lab["a"].namespace.run("conntrack", "-F")
+        assert not is_answered()
         with echo_server(lab["container3"]):
             runtime.change("-A", 3)
             wait_until(is_answered, WAIT_S, "the new container answers")
 
 
-def test_the_change_of_another_container_leaves_a_working_flow_alone(lab):
+OTHER_CHANGES = {
+    "another container": "true",
+    "a reload of the firewall": "iptables-nft-save | iptables-nft-restore",
+    "a filter rule": "iptables-nft -N DOCKER-USER; iptables-nft -A DOCKER-USER -d 172.17.0.2 -p tcp -j DROP",
+}
+
+
+@pytest.mark.parametrize("change", OTHER_CHANGES)
+def test_other_changes_leave_a_working_flow_alone(lab, change):
     runtime = Runtime(lab)
     runtime.change("-A", 2)
     Sidecar(lab, lab["a"], [group(**STEADY)]).start().wait_state("MASTER")
     with client_of(lab.client, VIP4) as client, echo_server(lab["container2"]):
         wait_until(lambda: reply_source(client, VIP4, timeout_s=0.2), WAIT_S, "the container answers")
         working = runtime.flow_ids()
+        lab["a"].namespace.run("sh", "-ec", OTHER_CHANGES[change])
         client.sendto(b"?", (VIP4, 99))
         runtime.change("-A", 3, port=99)
         wait_until(lambda: runtime.flow_ids() == working, WAIT_S, "only the unanswered flow is gone")

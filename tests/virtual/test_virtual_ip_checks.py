@@ -123,6 +123,7 @@ def test_the_alarm_ends_with_the_master_that_has_caused_it(world, servers):
         ({"dns": {"host": "localhost"}}, True),
         ({"dns": {"host": "10.77.0.2"}}, True),
         ({"dns": {}, "at_virtual_ip": False}, False),
+        ({"dns": {"host": "127.0.0.53"}}, False),
         ({"dns": {"port": 5335}}, False),
         ({"dns": {"port": 5335}, "at_virtual_ip": True}, True),
         ({"dns": {"host": "10.77.0.254"}}, False),
@@ -154,3 +155,10 @@ def test_a_backup_outside_the_subnet_says_that_it_cannot_tell(world, servers):
     (line,) = (line for line in group_detail(b.status(), b.group()) if "198.51.100.7  " in line and "server" in line)
     assert line.split(None, 2)[2] == "unknown   this host has no working address in that subnet"
     assert "198.51.100.7" not in servers.asked
+
+
+@pytest.mark.parametrize("fields", [{"sync_group": "gateway"}, {"routes": ["10.9.0.0/24"]}, {"host_ports": "Closed"}])
+def test_an_address_that_may_not_be_meant_to_answer_is_not_asked_by_default(world, servers, fields):
+    world.start_group(2, health_checks=[CHECK], **fields)
+    world.run(25)
+    assert set(servers.asked) == {"127.0.0.1"}

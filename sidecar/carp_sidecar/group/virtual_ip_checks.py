@@ -16,9 +16,17 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from carp_common.status.sidecar import VirtualIpCheckStatus
 from carp_protocol.effects import State
 from carp_protocol.election.health import HealthStatus
-from carp_protocol.settings.config import DNS_PORT, Dns, GroupConfig, HealthCheck, ServerAction
+from carp_protocol.settings.config import (
+    DNS_PORT,
+    Dns,
+    GroupConfig,
+    HealthCheck,
+    HostPorts,
+    ServerAction,
+)
 from carp_sidecar.group.state import GroupState
 from carp_sidecar.health_checks.monitor import HealthChecker, run_once
+from carp_sidecar.health_checks.sockets import asks_virtual_ip
 from carp_sidecar.kernel.links import Links
 from carp_sidecar.kernel.own_addresses import own_subnets
 
@@ -33,25 +41,22 @@ _MOVE_S = 2.0
 Address = IPv4Address | IPv6Address
 
 
-def runs_at_virtual_ips(check: HealthCheck, links: Links) -> bool:
+def runs_at_virtual_ips(check: HealthCheck, config: GroupConfig, links: Links) -> bool:
     """Return whether backups run a check at the virtual IPs.
 
     By default they do so only if the check asks this host's DNS server at the port that clients
-    use. Any other server may be one that only this host has to reach.
+    use. Any other server may be one that only this host has to reach. And a server need not answer
+    at closed ports, or at the outer address of a router.
     """
     action = check.action
     if check.at_virtual_ip is not None:
         return check.at_virtual_ip and isinstance(action, ServerAction)
-    return isinstance(action, Dns) and action.port == DNS_PORT and _is_own(action.host, links)
-
-
-def _is_own(host: str, links: Links) -> bool:
-    try:
-        address = ip_address(host)
-    except ValueError:
-        return host == "localhost"
-    own = (subnet.ip for link in links for subnet in own_subnets(links, link))
-    return address.is_loopback or address in own
+    if config.looks_like_gateway or config.host_ports is HostPorts.CLOSED:
+        return False
+    if not (isinstance(action, Dns) and action.port == DNS_PORT):
+        return False
+    own = (str(subnet.ip) for link in links for subnet in own_subnets(links, link))
+    return action.host in ("127.0.0.1", "::1", "localhost") or action.host in own
 
 
 def _patience_s(check: HealthCheck) -> float:
@@ -104,7 +109,9 @@ class VirtualIpChecks:
     def update(self, config: GroupConfig) -> None:
         """Follow the group's configuration. If the checks or addresses differ, start anew."""
         links = self._group.services.netlink.snapshot
-        checks = [check for check in config.health_checks if runs_at_virtual_ips(check, links)]
+        checks = [
+            check for check in config.health_checks if runs_at_virtual_ips(check, config, links)
+        ]
         pairs = [(check, address) for check in checks for address in config.addresses]
         if pairs != [(target.check, target.address) for target in self._targets]:
             self.close()
@@ -141,6 +148,7 @@ class VirtualIpChecks:
         }
 
     async def _watch(self, target: _Target, delay_s: float) -> None:
+        asks_virtual_ip.set(True)
         await asyncio.sleep(delay_s)
         while True:
             began = self._group.now()

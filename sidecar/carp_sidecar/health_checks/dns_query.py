@@ -5,13 +5,15 @@ loop must not wait for a disk.
 """
 
 import asyncio
+import contextlib
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 from carp_protocol.errors import BadPacket
 from carp_protocol.settings.config import Dns
-from carp_sidecar.health_checks.resolver import look_up, socket_address
+from carp_sidecar.health_checks.resolver import look_up
+from carp_sidecar.health_checks.sockets import new_socket, socket_address
 from carp_sidecar.health_checks.tcp import connect
 from carp_sidecar.runtime.lateness import timeout_while_running
 
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
 MAX_REPLY_BYTES = 4096
 """A longer reply is not parsed, because the time for that would delay the adverts."""
 _LENGTH_BYTES = 2
+_RESEND_S = 1.0
 
 _thread = ThreadPoolExecutor(1, "dns")
 
@@ -51,12 +54,15 @@ def _new_query(action: Dns) -> "Query":
 
 
 async def _exchange_udp_untrusted(address: str, port: int, query: bytes) -> bytes:
-    """Use a connected socket, which ignores a reply from another address, as clients do."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sock:
+    """Act as a client does: repeat the query, and ignore a reply from another address."""
+    reply = None
+    with new_socket(address, socket.SOCK_DGRAM) as sock:
         sock.connect(socket_address(address, port))
-        sock.send(query)
-        reply = await asyncio.get_running_loop().sock_recv(sock, MAX_REPLY_BYTES + 1)
+        while reply is None:
+            sock.send(query)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_RESEND_S):
+                    reply = await asyncio.get_running_loop().sock_recv(sock, MAX_REPLY_BYTES + 1)
     _check_length(len(reply))
     return reply
 

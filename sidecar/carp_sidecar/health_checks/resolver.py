@@ -18,16 +18,6 @@ No sensible configuration has more than 256 names.
 _lookups: dict[str, Future[list[str] | OSError | UnicodeError]] = {}
 """The latest lookup of each name."""
 
-SocketAddress = tuple[str, int] | tuple[str, int, int, int]
-
-
-def socket_address(address: str, port: int) -> SocketAddress:
-    """Return the argument for ``connect``, which would ignore the zone in ``fe80::1%eth0``."""
-    plain, _, zone = address.partition("%")
-    if not zone:
-        return address, port
-    return plain, port, 0, int(zone) if zone.isdecimal() else socket.if_nametoindex(zone)
-
 
 async def look_up(host: str) -> list[str]:
     """Return the IP addresses of a host, the best first. ``host`` may be an address itself.

@@ -11,7 +11,7 @@ import socket
 import ssl
 from collections.abc import Callable, Sequence
 
-from carp_sidecar.health_checks.resolver import SocketAddress, socket_address
+from carp_sidecar.health_checks.sockets import SocketAddress, new_socket, socket_address
 
 _HEAD_START_S = 0.25
 """How long we wait for one address of a host name before we also try the next one."""
@@ -56,8 +56,7 @@ async def connect(addresses: Sequence[str], port: int, timeout_s: float) -> sock
 
 
 async def _connect_to(address: str, port: int) -> socket.socket:
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    connection = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    connection = new_socket(address, socket.SOCK_STREAM)
     try:
         await _establish(connection, socket_address(address, port))
     except BaseException:

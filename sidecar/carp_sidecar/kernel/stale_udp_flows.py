@@ -3,7 +3,11 @@
 NAT is decided for the first packet of a flow, and each further packet keeps the conntrack entry
 alive. So a flow that began while the port was not published never reaches the new container, and
 neither does one that was translated to the address of the old container. Not every container
-runtime deletes those entries. We do so for the virtual IPs, whenever a runtime changes its rules.
+runtime deletes those entries. We do so for the virtual IPs, after a runtime has published a port.
+
+A working flow must stay. If its server sent before the client does again, the client would get
+another port, and lose its session. A reload of the firewall removes all rules and adds them again,
+so we wait until the rules have come to rest.
 """
 
 import asyncio
@@ -11,10 +15,14 @@ import contextlib
 import logging
 import socket
 from collections import deque
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from functools import cache, partial
+from typing import NamedTuple
 
 from carp_common.kernel import conntrack
+from carp_common.kernel import nft_decoding as decode
+from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
 from carp_sidecar.runtime.timers import in_slices
 
@@ -22,44 +30,74 @@ _log = logging.getLogger(__name__)
 
 _RUNTIMES = b"DOCKER", b"docker-bridges", b"NETAVARK", b"netavark", b"CNI-DN-", b"cni_hostport"
 """Parts of the names of the chains and tables in which Docker, Podman and CNI publish ports."""
-_MAX_NOTIFICATIONS = 256
+_NAT = b"nat\0"
+"""The name of the table of iptables, and of the expression of nftables."""
+_MAX_CHANGES = 1024
+_QUIET_S = 0.5
+
+
+class RuleChange(NamedTuple):
+    """A NAT rule that a container runtime has added or deleted."""
+
+    is_added: bool
+    rule: bytes
+    """The rule contains the packed address of its container, so we need not decode it."""
+
+
+def rule_changes(notification: bytes) -> list[RuleChange]:
+    """Return the changes of container runtimes in a datagram of nftables."""
+    if not _is_of_runtime(notification):
+        return []
+    return [
+        RuleChange(kind == nft.NEWRULE, body)
+        for kind, _, body in decode.notifications(notification)
+        if kind in (nft.NEWRULE, nft.DELRULE) and _is_of_runtime(body)
+    ]
+
+
+def _is_of_runtime(data: bytes) -> bool:
+    return _NAT in data and any(name in data for name in _RUNTIMES)
 
 
 class StaleUdpFlows:
-    """Collects the changes of container runtimes, and cleans conntrack in a thread."""
+    """Cleans conntrack in a thread. ``addresses`` returns the virtual IPs whose flows it cleans."""
 
-    def __init__(self) -> None:
-        self._changes: deque[bytes] = deque(maxlen=_MAX_NOTIFICATIONS)
+    def __init__(self, addresses: Callable[[], Collection[bytes]]) -> None:
+        self._addresses = addresses
+        self._changes: deque[RuleChange] = deque(maxlen=_MAX_CHANGES)
+        self._timer: asyncio.TimerHandle | None = None
         self._thread = ThreadPoolExecutor(1, "conntrack")
         self._pass: Future[None] | None = None
 
-    def note(self, notification: bytes) -> bool:
-        """Keep a notification of nftables if it is about containers, and return whether it is.
+    def note(self, changes: Sequence[RuleChange]) -> None:
+        """Record changes. Only a new rule can give a flow a better place to go."""
+        self._changes += changes
+        if self._timer or any(change.is_added for change in changes):
+            self._wait_for_quiet()
 
-        Any thread may call this.
-        """
-        is_relevant = any(name in notification for name in _RUNTIMES)
-        if is_relevant:
-            self._changes.append(notification)
-        return is_relevant
+    def _wait_for_quiet(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_later(_QUIET_S, self._start)
 
-    def delete(self, addresses: Collection[bytes]) -> bool:
-        """Begin to delete the stale flows to ``addresses``. Return False if it is too early."""
+    def _start(self) -> None:
+        self._timer = None
         if self._pass and not self._pass.done():
-            return False
-        changes = b"".join(self._changes.popleft() for _ in range(len(self._changes)))
-        if addresses:
+            self._wait_for_quiet()
+            return
+        changes = list(self._changes)
+        self._changes.clear()
+        if addresses := self._addresses():
             loop = asyncio.get_running_loop()
             self._pass = self._thread.submit(in_slices, loop, _delete, addresses, changes)
-        return True
 
 
-def _delete(addresses: Collection[bytes], changes: bytes) -> None:
+def _delete(addresses: Collection[bytes], changes: Sequence[RuleChange]) -> None:
     try:
         with contextlib.closing(Netfilter()) as kernel:
-            flows = conntrack.connections(kernel, hints=addresses, protocols=(socket.IPPROTO_UDP,))
+            flows = _stale_flows(kernel, addresses, changes)
             ours = (flow for flow in flows if flow.original.destination in addresses)
-            conntrack.delete_connections(kernel, (one for one in ours if is_stale(one, changes)))
+            conntrack.delete_connections(kernel, ours)
     except OSError as error:
         _log.warning(
             "UDP clients that keep their port may not reach a new container, because conntrack "
@@ -68,12 +106,19 @@ def _delete(addresses: Collection[bytes], changes: bytes) -> None:
         )
 
 
-def is_stale(flow: conntrack.Connection, changes: bytes) -> bool:
-    """Return whether the rules would now treat a flow differently, as far as we can tell.
+def _stale_flows(
+    kernel: Netfilter, addresses: Collection[bytes], changes: Sequence[RuleChange]
+) -> Iterator[conntrack.Connection]:
+    """Yield the flows that nobody has answered, and those to a container that is gone."""
+    udp = partial(conntrack.connections, kernel, hints=addresses, protocols=(socket.IPPROTO_UDP,))
+    yield from udp(status=0, mask=conntrack.SEEN_REPLY | conntrack.TRANSLATED)
+    if all(change.is_added for change in changes):
+        return  # A busy server has many translated flows, and reading them takes seconds.
 
-    A changed rule contains the address of its container, so we need not decode it. A flow that is
-    deleted by mistake begins again with the client's next packet.
-    """
-    if flow.status & conntrack.TRANSLATED:
-        return flow.reply.source in changes
-    return not flow.status & conntrack.SEEN_REPLY
+    @cache
+    def is_gone(container: bytes) -> bool:
+        last = next((change for change in reversed(changes) if container in change.rule), None)
+        return last is not None and not last.is_added
+
+    translated = udp(status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED)
+    yield from (flow for flow in translated if is_gone(flow.reply.source))

@@ -4,9 +4,7 @@ A ``track_script`` without a weight gets ``demotion = "Exclude"``. Of those with
 largest becomes ``critical``, unless the instance has ``notify`` or ``notify_master``. Such a script
 may start the service, so the check could fail on every healthy backup.
 
-A script that runs only ``dig``, ``host`` or ``nslookup``, and names its server, becomes a ``dns``
-check. Like ``dig``, its translation passes on every response code. A script file stays an ``exec``
-check. A tracked process is checked with ``pgrep`` once a second, so its ``delay`` can last a second
+``lookups.py`` says which scripts become a ``dns`` check. A tracked process is checked with ``pgrep`` once a second, so its ``delay`` can last a second
 longer.
 """
 

@@ -2,7 +2,8 @@
 
 The check has to pass exactly when the command exits with 0. ``dig`` does that after any reply, and
 the other two only after NOERROR. A command stays as it is if it has an option that is not known
-here, or takes its server or its search domains from /etc/resolv.conf.
+here, or takes its server or its search domains from /etc/resolv.conf. So do ``host`` and
+``nslookup`` without a type, because they then send several queries.
 """
 
 import posixpath
@@ -71,7 +72,7 @@ def lookup(words: Sequence[str]) -> Lookup | None:
             options[option] = values[0]
             arguments = whole_word.sub("", arguments)
     operands = [*arguments.split(), *([options["server"]] if "server" in options else [])]
-    if len(operands) != 2 or (program == "dig" and "server" not in options):
+    if len(operands) != 2 or ("server" if program == "dig" else "type") not in options:
         return None
     return _translate(program, *operands, options=options)
 

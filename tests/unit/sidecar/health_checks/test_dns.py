@@ -13,6 +13,7 @@ import pytest
 
 from carp_protocol.errors import BadPacket
 from carp_protocol.settings.config import Dns, HealthCheck
+from carp_sidecar.health_checks import dns_query
 from carp_sidecar.health_checks.dns_messages import Query
 from carp_sidecar.health_checks.dns_query import MAX_REPLY_BYTES
 from carp_sidecar.health_checks.monitor import run_once
@@ -128,6 +129,17 @@ def test_a_damaged_reply_raises_only_one_kind_of_exception():
         except BadPacket:
             rejected += 1
     assert 0 < rejected < 2000
+
+
+async def test_a_lost_datagram_is_repeated(monkeypatch):
+    monkeypatch.setattr(dns_query, "_RESEND_S", 0.01)
+    queries = []
+
+    def lose_the_first(wire):
+        queries.append(wire)
+        return reply_with()(wire) if len(queries) > 1 else None
+
+    assert await check("UDP", lose_the_first) == (True, "answered NOERROR")
 
 
 @PROTOCOLS

@@ -22,9 +22,9 @@ ANY_CODE = {"response_codes": list(DNS_RESPONSE_CODES)}
         ),
         ("dig -p 5335 +tcp +retry=0 @127.0.0.1 lan", {"name": "lan", "protocol": "TCP", "port": 5335} | ANY_CODE, 5),
         ("host -t SOA -W 2 example.com. 127.0.0.1", {"name": "example.com.", "type": "SOA"}, 4),
-        ("host localhost 192.0.2.1", {"name": "localhost", "host": "192.0.2.1"}, 10),
+        ("host -t a localhost 192.0.2.1", {"name": "localhost", "host": "192.0.2.1"}, 10),
         ("nslookup -type=mx -timeout=1 example.com 127.0.0.1", {"name": "example.com", "type": "MX"}, 3),
-        ("/bin/sh -c 'nslookup pi.hole 127.0.0.1 >/dev/null 2>&1'", {"name": "pi.hole"}, 15),
+        ("/bin/sh -c 'nslookup -q=A pi.hole 127.0.0.1 >/dev/null 2>&1'", {"name": "pi.hole"}, 15),
     ],
 )
 def test_a_plain_lookup_is_translated(command, dns, timeout_s):
@@ -45,13 +45,15 @@ def test_a_plain_lookup_is_translated(command, dns, timeout_s):
         "dig @127.0.0.1 version.bind CH TXT",
         "dig @127.0.0.1 -p 99999 example.com",
         "dig @127.0.0.1 example.com > /dev/null",
-        "host example.com",
-        "host example.com -4",
-        "host printer 127.0.0.1",
-        "host 192.0.2.1 127.0.0.1",
+        "host -t A example.com",
+        "host -t A example.com -4",
+        "host example.com 127.0.0.1",
+        "nslookup example.com 127.0.0.1",
+        "host -t A printer 127.0.0.1",
+        "host -t A 192.0.2.1 127.0.0.1",
         "host 'example.com 127.0.0.1'",
         "sh -c 'dig +short @127.0.0.1 example.com | grep -q .'",
-        "sh -c 'host example.com $SERVER'",
+        "sh -c 'host -t A example.com $SERVER'",
         "sh -c ''",
         "digest @127.0.0.1 example.com",
     ],
@@ -62,7 +64,7 @@ def test_a_command_with_another_meaning_stays(command):
 
 @pytest.mark.parametrize("interval, timeout", [(2, "2s"), (30, "4s")])
 def test_the_check_gives_up_when_the_command_or_keepalived_would(interval, timeout):
-    script = f'vrrp_script dns {{\nscript "/usr/bin/host -W 2 pi.hole 127.0.0.1"\ninterval {interval}\n}}\n'
+    script = f'vrrp_script dns {{\nscript "/usr/bin/host -t A -W 2 pi.hole 127.0.0.1"\ninterval {interval}\n}}\n'
     (group,), _ = translate(script + INSTANCE + "track_script {\ndns\n}\n}\n")
     (check,) = group["health_checks"]
     assert (check["dns"], check["timeout"]) == ({"name": "pi.hole"}, timeout)
