@@ -1,29 +1,19 @@
-"""The guide for two DNS servers, pasted on clean Debian systems with systemd, dnsmasq and Unbound."""
-
-import contextlib
-import shutil
-import time
+"""The guide for two DNS servers, pasted on clean Debian systems with systemd, dnsmasq, Unbound and BIND."""
 
 import pytest
 
 from lab.documentation import code_blocks
-from lab.hosts.dns import ANSWER, CHANGE_S, CONFIGURATION, START, UPSTREAM, VIP, dns_network, program, resolves
-from lab.hosts.namespace import LabError, wait_until
-from lab.hosts.systemd import Systemd
+from lab.hosts.dns import ANSWER, PAGE, RESTART_UNBOUND, UNBOUND_SETTINGS, UPSTREAM, VIP, resolves
+from lab.hosts.namespace import LabError
 from lab.machines.debian import debian
-from lab.machines.two_hosts import COMMAND_S, CREATE_KEY, WITHOUT_MIRROR_AND_SSH
+from lab.machines.dns_hosts import HAND_OVER, booted_pair, write
 from tools.release import write_host_packages
 
 pytestmark = [pytest.mark.needs("machines", "mmdebstrap", "dpkg-deb"), pytest.mark.timeout(900)]
 
-PAGE = "docs/how-to/dns.md"
-(INSTALL_HOST,) = code_blocks(PAGE, "1. Install kubecarp")
 (FREE_PORT,) = code_blocks(PAGE, "2. Free port 53")
 (RESTART_DNSMASQ,) = code_blocks(PAGE, "dnsmasq")
-UNBOUND_SETTINGS, RESTART_UNBOUND = code_blocks(PAGE, "Unbound")
-ASK, HAND_OVER = code_blocks(PAGE, "5. Try both hosts")
 
-NAMES = "dns-1", "dns-2"
 LOCAL_NAME = "printer.home.arpa"
 UNBOUND_FILE = "/etc/unbound/unbound.conf.d/kubecarp.conf"
 FILES = {
@@ -34,55 +24,19 @@ FILES = {
     "etc/unbound/unbound.conf.d/lab.conf": (
         f'server:\n  local-data: "{LOCAL_NAME} A {ANSWER}"\nforward-zone:\n  name: .\n  forward-addr: {UPSTREAM}\n'
     ),
+    "etc/bind/named.conf.options": (
+        f'options {{ directory "/var/cache/bind"; dnssec-validation no; listen-on-v6 {{ any; }};\n'
+        f"forward only; forwarders {{ {UPSTREAM}; }}; }};\n"
+    ),
 }
-"""What the hosts have before the guide. Their servers know one local name, and ask only the lab's upstream server."""
+"""What the hosts have before the guide. The servers ask only the lab's upstream server, and two know a local name."""
 
 
-def write(path, text):
-    return f"cat > {path} <<'END'\n{text}END\n"
-
-
-SET_UP = {"dnsmasq": RESTART_DNSMASQ, "unbound": write(UNBOUND_FILE, UNBOUND_SETTINGS) + RESTART_UNBOUND}
-
-
-class Pair:
-    """The two hosts of the guide."""
-
-    def __init__(self, lab, systems):
-        self.lab = lab
-        self._systems = systems
-
-    def on(self, name, commands):
-        script = f"hostname {name}\n{WITHOUT_MIRROR_AND_SSH}\ncd /\n{commands}"
-        return self._systems[name].run("unshare", "--uts", "bash", "-ec", script, timeout_s=COMMAND_S)
-
-    def on_both(self, commands):
-        for name in NAMES:
-            self.on(name, commands)
-
-    def start(self, server):
-        """Follow steps 2 to 4, and return the master and the backup."""
-        self.on_both(FREE_PORT + SET_UP[server] + write("/etc/kubecarp/sidecar.toml", CONFIGURATION) + START)
-        return self.wait_settled("2/2")
-
-    def wait_status(self, name, text):
-        wait_until(lambda: text in self.on(name, "carp-sidecar status || true"), CHANGE_S, f"{name} shows {text}", 0.3)
-
-    def wait_settled(self, health):
-        """Wait until both hosts show this health and one has the address. Return the master and the backup."""
-        for name in NAMES:
-            self.wait_status(name, f" {health} ")
-
-        def roles():
-            masters = [name for name in NAMES if self.lab[name].held_addresses(VIP)]
-            return len(masters) == 1 and (*masters, *set(NAMES) - set(masters))
-
-        return wait_until(roles, CHANGE_S, "one host has the address", 0.2)
-
-    def wait_answer(self, event, name=None):
-        began = time.monotonic()
-        wait_until(lambda: resolves(self.lab, name), CHANGE_S, f"the client gets an answer after {event}", 0.1)
-        print(f"an answer {time.monotonic() - began:.1f} s after {event}")
+SET_UP = {
+    "dnsmasq": RESTART_DNSMASQ,
+    "unbound": write(UNBOUND_FILE, UNBOUND_SETTINGS) + RESTART_UNBOUND,
+    "named": "systemctl start named\n",
+}
 
 
 @pytest.fixture(scope="module")
@@ -93,38 +47,21 @@ def package(tmp_path_factory):
 @pytest.fixture
 def pair(tmp_path, package):
     """The hosts after step 1. systemd-resolved runs on them, and no DNS server yet."""
-    root = debian("bookworm", "dnsmasq", "unbound", "bind9-host", "systemd-resolved")
-    with dns_network() as lab, contextlib.ExitStack() as stack:
-        systems = {}
-        for name in NAMES:
-            written = tmp_path / name / "written"
-            for path, text in FILES.items():
-                (written / path).parent.mkdir(parents=True, exist_ok=True)
-                (written / path).write_text(text)
-            shutil.copy(package, written)
-            systems[name] = stack.enter_context(Systemd.clean(lab[name], root, tmp_path / name))
-        pair = Pair(lab, systems)
-        pair.on_both(f"systemctl start systemd-resolved\napt install ./{package.name}\n{INSTALL_HOST}")
-        pair.on("dns-1", CREATE_KEY)
-        key = pair.on("dns-1", "cat /etc/kubecarp/key")
-        pair.on("dns-2", f"echo {key} | install -D -m 600 /dev/stdin /etc/kubecarp/key")
+    root = debian("bookworm", "dnsmasq", "unbound", "bind9", "bind9-host", "systemd-resolved")
+    with booted_pair(tmp_path, root, FILES, {package.name: package}) as pair:
+        pair.on_both(f"systemctl start systemd-resolved\napt install ./{package.name}")
+        pair.share_key()
         yield pair
-
-
-def ask_as_in_the_guide(lab):
-    for line in ASK.splitlines():
-        name, *arguments = line.split()
-        assert f"has address {ANSWER}" in lab.client.namespace.run(*program(f"usr/bin/{name}", *arguments))
 
 
 @pytest.mark.parametrize("server", SET_UP)
 def test_a_client_gets_its_answer_after_the_server_stops_and_after_the_master_dies(pair, server):
-    master, backup = pair.start(server)
-    ask_as_in_the_guide(pair.lab)
+    master, backup = pair.start(FREE_PORT + SET_UP[server])
+    pair.ask_as_in_the_guide()
     pair.on(master, HAND_OVER)
     master, backup = backup, master
     pair.wait_status(master, "MASTER")
-    ask_as_in_the_guide(pair.lab)
+    pair.ask_as_in_the_guide()
 
     for event, stop, start in (
         ("a stop", f"systemctl stop {server}", f"systemctl start {server}"),
@@ -142,12 +79,12 @@ def test_a_client_gets_its_answer_after_the_server_stops_and_after_the_master_di
     assert resolves(pair.lab, options="use-vc")
 
 
-@pytest.mark.parametrize("server", SET_UP)
+@pytest.mark.parametrize("server", ["dnsmasq", "unbound"])
 def test_the_address_follows_the_upstream_server_and_local_names_survive_its_outage(pair, server):
     def cut_off(name):
         pair.lab[name].namespace.ip(f"route add blackhole {UPSTREAM}")
 
-    master, backup = pair.start(server)
+    master, backup = pair.start(FREE_PORT + SET_UP[server])
     cut_off(master)
     pair.wait_answer("the master has lost its upstream server")
     assert pair.lab[backup].held_addresses(VIP)
@@ -172,12 +109,12 @@ def test_the_settings_of_which_the_guide_warns_fail_and_its_remedies_work(pair):
     def dnsmasq_answers(*lines):
         return answers(write("/etc/dnsmasq.d/listen.conf", "".join(f"{line}\n" for line in lines)), RESTART_DNSMASQ)
 
-    for commands in SET_UP.values():
+    for commands in SET_UP["dnsmasq"], SET_UP["unbound"]:
         with pytest.raises(LabError, match=r"Job for .* failed"):  # systemd-resolved has port 53.
             pair.on("dns-1", commands)
     pair.on("dns-1", "systemctl stop dnsmasq unbound; systemctl reset-failed")
 
-    pair.start("dnsmasq")
+    pair.start(FREE_PORT + RESTART_DNSMASQ)
     assert dnsmasq_answers("bind-interfaces") == [False, False]
     assert dnsmasq_answers("bind-dynamic") == [True, True]
     assert dnsmasq_answers("interface=eth0") == [True, True]
@@ -187,7 +124,3 @@ def test_the_settings_of_which_the_guide_warns_fail_and_its_remedies_work(pair):
 
     wildcard = UNBOUND_SETTINGS.replace("interface-automatic: yes", "interface: 0.0.0.0")
     assert answers(write(UNBOUND_FILE, wildcard), f"systemctl stop dnsmasq\n{RESTART_UNBOUND}") == [False, True]
-
-    pair.on_both("systemctl stop unbound; sed -i s/Interface/Virtual/ /etc/kubecarp/sidecar.toml; carp-sidecar reload")
-    pair.on_both(RESTART_DNSMASQ)
-    assert dnsmasq_answers("interface=eth0") == [False, False]

@@ -185,14 +185,14 @@ def test_udp_reply_ports_cures_an_unbound_on_all_addresses():
 
 
 def watch(sidecars, duration_s):
-    """Return the warnings that the sidecars show within a time."""
+    """Return the warnings that the sidecars show within a time, except the note on the choice of ``Auto``."""
     seen = set()
     ends_at = time.monotonic() + duration_s
     while time.monotonic() < ends_at:
         for sidecar in sidecars:
             seen.update(sidecar.group()["warnings"])
         time.sleep(0.25)
-    return seen
+    return {warning for warning in seen if not warning.startswith("answers from the MAC of the interface")}
 
 
 def failed_checks(sidecars):

@@ -191,10 +191,12 @@ class SteadyClient:
         self.wait_answers()
         first = {address: len(times) - 1 for address, times in self._answered_at.items()}
         yield
+        ended_at = time.monotonic()
         self.wait_answers()
         for address, times in self._answered_at.items():
-            gap_s = max(later - earlier for earlier, later in itertools.pairwise(times[first[address] :]))
-            print(f"{event}: no answer at {address} for {gap_s:.2f} s")
+            gap_s, back_at = max((new - old, new) for old, new in itertools.pairwise(times[first[address] :]))
+            later = f", until {back_at - ended_at:.2f} s afterwards" if back_at > ended_at else ""
+            print(f"{event}: no answer at {address} for {gap_s:.2f} s{later}")
 
 
 def resolves(lab, name=None, options=""):
