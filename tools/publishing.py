@@ -25,6 +25,7 @@ VERSIONED = (
     "Dockerfile",
     "examples/ansible/inventory.yaml",
     "examples/docker/compose.yaml",
+    "examples/docker/README.md",
     "examples/kustomize/install/kustomization.yaml",
     "operator/carp_operator/__init__.py",
     "operator/carp_operator/cli/static/pod.py",

@@ -34,6 +34,8 @@ class Query:
             reply = dns.message.from_wire(data)
         except Exception as error:  # dnspython raises more than its own exceptions.
             raise BadPacket("not-dns", "the reply is not a valid DNS message") from error
+        if reply.rcode() == dns.rcode.BADVERS and not reply.question:  # as CoreDNS 1.8 sends it
+            reply.question = self._message.question
         if not self._message.is_response(reply):
             raise BadPacket("not-dns", "the reply does not belong to the query")
         return dns.rcode.to_text(reply.rcode())

@@ -4,8 +4,8 @@ A ``track_script`` without a weight gets ``demotion = "Exclude"``. Of those with
 largest becomes ``critical``, unless the instance has ``notify`` or ``notify_master``. Such a script
 may start the service, so the check could fail on every healthy backup.
 
-``lookups.py`` says which scripts become a ``dns`` check. A tracked process is checked with ``pgrep`` once a second, so its ``delay`` can last a second
-longer.
+``lookups.py`` says which scripts become a ``dns`` check. A tracked process is checked with
+``pgrep`` once a second, so its ``delay`` can last a second longer.
 """
 
 import math

@@ -92,6 +92,11 @@ async def test_only_a_check_without_expectations_uses_an_unknown_version_of_edns
         assert dns.message.from_wire(Query(action).wire).edns == version
 
 
+async def test_coredns_may_leave_the_question_out_when_it_rejects_the_version():
+    after_the_id = bytes.fromhex("810000000000000000010000290000010000000000")
+    assert await check("UDP", lambda wire: wire[:2] + after_the_id) == (True, "answered")
+
+
 def test_the_query_has_the_name_and_the_type():
     (question,) = dns.message.from_wire(Query(Dns(name="_ldap._tcp.example", type="SRV")).wire).question
     assert question.to_text() == "_ldap._tcp.example. IN SRV"
