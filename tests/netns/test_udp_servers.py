@@ -127,7 +127,7 @@ class Runtime:
         self._host.run("iptables-nft-restore", stdin=rules)
 
     def change(self, option, number, port=PORT):
-        rule = f"-t nat {option} DOCKER -p udp --dport {port} -j DNAT --to-destination 172.17.0.{number}"
+        rule = f"-t nat {option} DOCKER -p udp --dport {port} -j DNAT --to-destination 172.17.0.{number}:{port}"
         self._host.run("iptables-nft", *rule.split())
 
     def flow_ids(self):
@@ -153,6 +153,7 @@ def test_a_client_that_keeps_its_port_reaches_the_new_container(lab, is_forgotte
         assert not is_answered()
         with echo_server(lab["container3"]):
             runtime.change("-A", 3)
+            runtime.change("-A", 2, port=514)  # Another container gets the old address.
             wait_until(is_answered, WAIT_S, "the new container answers")
 
 

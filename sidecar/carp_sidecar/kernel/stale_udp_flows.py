@@ -41,7 +41,7 @@ class RuleChange(NamedTuple):
 
     is_added: bool
     rule: bytes
-    """The rule contains the packed address of its container, so we need not decode it."""
+    """The rule contains the packed address and port of its container, so we need not decode it."""
 
 
 def rule_changes(notification: bytes) -> list[RuleChange]:
@@ -116,9 +116,11 @@ def _stale_flows(
         return  # A busy server has many translated flows, and reading them takes seconds.
 
     @cache
-    def is_gone(container: bytes) -> bool:
-        last = next((change for change in reversed(changes) if container in change.rule), None)
-        return last is not None and not last.is_added
+    def is_gone(address: bytes, port: bytes) -> bool:
+        # Another container may have got the address, so the port has to match too.
+        its_own = [change for change in changes if address in change.rule and port in change.rule]
+        return bool(its_own) and not its_own[-1].is_added
 
-    translated = udp(status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED)
-    yield from (flow for flow in translated if is_gone(flow.reply.source))
+    for flow in udp(status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED):
+        if is_gone(flow.reply.source, flow.reply.source_port.to_bytes(2)):
+            yield flow
