@@ -3,7 +3,7 @@
 import pytest
 
 from lab.documentation import code_blocks
-from lab.hosts.dns import ANSWER, PAGE, RESTART_UNBOUND, UNBOUND_SETTINGS, UPSTREAM, VIP, resolves
+from lab.hosts.dns import ANSWER, RESTART_UNBOUND, UNBOUND_SETTINGS, UPSTREAM, VIP, resolves
 from lab.hosts.namespace import LabError
 from lab.machines.debian import debian
 from lab.machines.dns_hosts import HAND_OVER, booted_pair, write
@@ -11,8 +11,8 @@ from tools.release import write_host_packages
 
 pytestmark = [pytest.mark.needs("machines", "mmdebstrap", "dpkg-deb"), pytest.mark.timeout(900)]
 
-(FREE_PORT,) = code_blocks(PAGE, "2. Free port 53")
-(RESTART_DNSMASQ,) = code_blocks(PAGE, "dnsmasq")
+(FREE_PORT,) = code_blocks("docs/how-to/dns.md", "2. Free port 53")
+(RESTART_DNSMASQ,) = code_blocks("docs/how-to/dns.md", "dnsmasq")
 
 LOCAL_NAME = "printer.home.arpa"
 UNBOUND_FILE = "/etc/unbound/unbound.conf.d/kubecarp.conf"

@@ -23,7 +23,9 @@ README = "examples/docker/README.md"
 FIRST_HOST, EACH_HOST, RUN_WITH_PODMAN = code_blocks(README, "Run kubecarp with Docker or Podman")
 (KEY_WITH_PODMAN,) = re.findall(r"Create the key with `(.*?)`", (ROOT / README).read_text())
 (REPLY_PORTS,) = re.findall(r"add `(.*?)` below `addresses`", (ROOT / PAGE).read_text())
-_BLOCKS = (block.replace("IMAGE", DNSMASQ_IMAGE) for block in code_blocks(PAGE, "A server in Docker or Podman"))
+_BLOCKS = (
+    block.replace("IMAGE", DNSMASQ_IMAGE) for block in code_blocks("docs/how-to/dns.md", "A server in Docker or Podman")
+)
 SET_UP = dict(zip(("docker", "podman"), _BLOCKS, strict=True))
 CONFIGURATIONS = {
     "docker": CONFIGURATION.replace("authentication =", f"{REPLY_PORTS}\nauthentication ="),

@@ -138,6 +138,10 @@ def run(contenders=CONTENDERS):
                 serve(cluster, contender, [policy] * count)
                 time.sleep(SETTLE_S)
                 cases.append(millicores(cluster) | {"MB": pod_memory_mb(cluster)})
+                if name != "MetalLB":
+                    groups = cluster.api.list("kubecarp.io/v1alpha1/CarpGroup")
+                    moves = sum(group["status"].get("transitions", 1) - 1 for group in groups)
+                    print(f"{name}: its {len(groups)} groups have moved {moves} times", flush=True)
                 results.save("idle-pods", document)
     results.save("idle-pods", document, table)
     print(table(document))

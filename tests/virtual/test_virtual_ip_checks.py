@@ -6,6 +6,7 @@ import random
 import pytest
 
 from carp_common.status.notes import has_fault
+from carp_protocol.rate_limit import TokenBucket
 from carp_sidecar.console.metrics import render
 from carp_sidecar.console.views import group_detail
 from carp_sidecar.health_checks import dns_query, monitor
@@ -73,7 +74,7 @@ def test_all_hosts_report_a_silent_address_within_30_s_and_it_stays(world, serve
     assert alarms(a, b) == ["a", "b"]
     assert all(has_fault(host.status()) for host in (a, b))
     assert all(VIP6 in host.group()["warnings"][0] for host in (a, b))
-    assert "bind-interfaces" in a.group()["warnings"][0]
+    assert "interface-automatic" in b.group()["warnings"][0]
     assert [check["passing"] for check in b.group()["virtual_ip_checks"]] == [True, False]
     metrics = render(b.status(), Measurements(), "")[0].decode()
     assert f'carp_virtual_ip_check_passing{{address="{VIP6}",check="server",group="web"}} 0' in metrics
@@ -162,3 +163,38 @@ def test_an_address_that_may_not_be_meant_to_answer_is_not_asked_by_default(worl
     world.start_group(2, health_checks=[CHECK], **fields)
     world.run(25)
     assert set(servers.asked) == {"127.0.0.1"}
+
+
+def test_the_fault_and_its_end_are_logged_once(world, servers, caplog):
+    caplog.set_level("INFO")
+    world.start_group(2, health_checks=[CHECK])
+    for is_deaf in False, True, False:
+        servers.is_deaf_at = lambda _, is_deaf=is_deaf: is_deaf
+        world.run(60)
+    assert [
+        (record.levelname, record.getMessage().split(" ", 2)[2])
+        for record in caplog.records
+        if f" {VIP4}" in record.getMessage() and "health check" in record.getMessage()
+    ] == [
+        ("WARNING", f"health check server fails at the virtual IP {VIP4}: no answer within 0.7 s"),
+        ("WARNING", f"a health check of the backup 10.77.0.2 fails at {VIP4}"),
+        ("INFO", f"health check server passes at the virtual IP {VIP4}: answered NOERROR"),
+    ]
+
+
+def test_a_refusal_is_not_hidden_by_the_rate_limit_of_icmp(world, servers):
+    _, b = world.start_group(
+        2, addresses=[VIP4, VIP6], health_checks=[CHECK, CHECK | {"name": "second", "timeout": "1s"}]
+    )
+    limit = TokenBucket(rate_per_s=1, burst=6)
+
+    def refuse_unless_limited(_address):
+        if limit.take(world.now):
+            raise ConnectionRefusedError(111, "")
+        return True
+
+    servers.is_deaf_at = refuse_unless_limited
+    world.run(120)
+    assert {check["message"] for check in b.group()["virtual_ip_checks"]} == {"Connection refused"}
+    assert f"at {VIP4} and {VIP6}:" in b.group()["warnings"][0]
+    assert "bind-dynamic" in b.group()["warnings"][0]

@@ -664,6 +664,9 @@ def _read_http_get(fields: Fields) -> HttpGet:
 
 
 def _read_dns(fields: Fields) -> Dns:
+    if fields.is_text("response_codes"):
+        fields.problem("response_codes", 'has to be a list, such as ["NOERROR", "NXDOMAIN"]')
+        return Dns()
     query: Dns = _read_table(fields, DNS)
     for code in query.response_codes:
         if code not in DNS_RESPONSE_CODES:

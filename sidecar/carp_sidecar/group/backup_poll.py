@@ -9,6 +9,7 @@ The answers to one poll replace those to the poll before. After a change, the ma
 often for a while, so that a single lost packet shows only briefly.
 """
 
+import logging
 import secrets
 from collections.abc import Callable
 from typing import NamedTuple
@@ -164,6 +165,9 @@ class BackupPoll:
         now = self._group.now()
         if before is None:
             self.changed_at = now
+        if answer.unanswered and not (before and before.answer.unanswered):
+            message = f"a health check of the backup {answer.source} fails at {answer.unanswered}"
+            self._group.log(logging.WARNING, message)
         self.backups[sender_id] = PolledBackup(answer, now)
         self.hurry()
 

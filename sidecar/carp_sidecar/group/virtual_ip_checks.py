@@ -10,8 +10,9 @@ master stays the same. So a failover, a pause or a stopped server raises no alar
 """
 
 import asyncio
+import logging
 from dataclasses import dataclass, replace
-from ipaddress import IPv4Address, IPv6Address, ip_address
+from ipaddress import IPv4Address, IPv6Address
 
 from carp_common.status.sidecar import VirtualIpCheckStatus
 from carp_protocol.effects import State
@@ -25,7 +26,7 @@ from carp_protocol.settings.config import (
     ServerAction,
 )
 from carp_sidecar.group.state import GroupState
-from carp_sidecar.health_checks.monitor import HealthChecker, run_once
+from carp_sidecar.health_checks.monitor import Attempt, HealthChecker, run_attempt
 from carp_sidecar.health_checks.sockets import asks_virtual_ip
 from carp_sidecar.kernel.links import Links
 from carp_sidecar.kernel.own_addresses import own_subnets
@@ -37,6 +38,7 @@ _MIN_FAILURES = 8
 """So many attempts in a row have to fail. With 5 % packet loss, chance does that once in 10^8."""
 _MOVE_S = 2.0
 """The time for a master whose check has failed to tell its backups, even in Compatible mode."""
+_NO_RESULT = Attempt(False, "not checked yet")
 
 Address = IPv4Address | IPv6Address
 
@@ -66,7 +68,7 @@ def _patience_s(check: HealthCheck) -> float:
 
 
 @dataclass(slots=True)
-class _Target:
+class Target:
     """The results of one check at one address, since ``term`` began."""
 
     check: HealthCheck
@@ -74,23 +76,26 @@ class _Target:
     term: object = None
     """Identifies the master that was asked, and this host's time as its backup."""
     passing: bool | None = None
-    message: str = "not checked yet"
+    result: Attempt = _NO_RESULT
+    """The attempt that explains ``passing`` best."""
     failures: int = 0
     failing_since: float = 0.0
 
-    def observe(self, term: object, passed: bool, message: str, began: float) -> None:
+    def observe(self, term: object, attempt: Attempt, began: float) -> None:
+        """Record an attempt that began at this time."""
         if term != self.term:
             self.term = term
             self.passing = None
             self.failures = 0
         if not self.failures:
             self.failing_since = began
-        self.failures = 0 if passed else self.failures + 1
+        # The master's rate limit for ICMP turns some refusals of the quick retries into timeouts.
+        if not (attempt.timed_out and self.failures and self.passing is not False):
+            self.result = attempt
+        self.failures = 0 if attempt.passed else self.failures + 1
         has_lasted = began - self.failing_since >= _patience_s(self.check)
-        if passed or (self.failures >= _MIN_FAILURES and has_lasted):
-            self.passing = passed
-        if self.passing in (None, passed):  # A single lost packet does not show.
-            self.message = message
+        if attempt.passed or (self.failures >= _MIN_FAILURES and has_lasted):
+            self.passing = attempt.passed
 
 
 class VirtualIpChecks:
@@ -99,7 +104,7 @@ class VirtualIpChecks:
     def __init__(self, group: GroupState, health: HealthChecker) -> None:
         self._group = group
         self._health = health
-        self._targets: list[_Target] = []
+        self._targets: list[Target] = []
         self._tasks: list[asyncio.Task[None]] = []
 
     def __bool__(self) -> bool:
@@ -115,7 +120,7 @@ class VirtualIpChecks:
         pairs = [(check, address) for check in checks for address in config.addresses]
         if pairs != [(target.check, target.address) for target in self._targets]:
             self.close()
-            self._targets = [_Target(*pair) for pair in pairs]
+            self._targets = [Target(*pair) for pair in pairs]
             self._tasks = [
                 asyncio.create_task(self._watch(target, place / len(pairs) * _PERIOD_S))
                 for place, target in enumerate(self._targets)
@@ -132,24 +137,36 @@ class VirtualIpChecks:
         """Return ``virtual_ip_checks`` of the status document."""
         return [self._status(target) for target in self._targets]
 
+    def failing(self) -> list[Target]:
+        """Return the checks that count as failing."""
+        return [one for one in self._targets if one.passing is False and self._is_current(one)]
+
     def unanswered(self) -> Address | None:
         """Return the first address at which a check counts as failing."""
-        failing = (one for one in self.status() if one["passing"] is False)
-        return next((ip_address(one["address"]) for one in failing), None)
+        return next((target.address for target in self.failing()), None)
 
-    def _status(self, target: _Target) -> VirtualIpCheckStatus:
-        reason = self._why_not_asked(target)
-        is_current = not reason and target.term == self._term()
+    def _is_current(self, target: Target) -> bool:
+        return target.term == self._term() and not self._why_not_asked(target)
+
+    def _status(self, target: Target) -> VirtualIpCheckStatus:
+        passing = None
+        message = self._why_not_asked(target) or _NO_RESULT.message
+        if self._is_current(target):
+            passing = target.passing
+            message = target.result.message
+            if target.failures and passing is not False:
+                message += "; trying again"
         return {
             "name": target.check.name,
             "address": str(target.address),
-            "passing": target.passing if is_current else None,
-            "message": target.message if is_current else reason or "not checked yet",
+            "passing": passing,
+            "message": message,
         }
 
-    async def _watch(self, target: _Target, delay_s: float) -> None:
+    async def _watch(self, target: Target, delay_s: float) -> None:
         asks_virtual_ip.set(True)
         await asyncio.sleep(delay_s)
+        logged_as_passing = True
         while True:
             began = self._group.now()
             period_s = _PERIOD_S
@@ -157,12 +174,30 @@ class VirtualIpChecks:
                 target.term = None
             else:
                 term = self._term()
-                passed, message = await self._ask(target)
-                target.observe(term, passed, message, began)
-                period_s = max(_PERIOD_S, target.check.period_s) if passed else _RETRY_S
+                target.observe(term, await self._ask(target), began)
+                period_s = self._period_s(target)
+                if target.passing is not None and target.passing != logged_as_passing:
+                    logged_as_passing = target.passing
+                    self._log(target)
             await asyncio.sleep(began + period_s - self._group.now())
 
-    async def _ask(self, target: _Target) -> tuple[bool, str]:
+    def _period_s(self, target: Target) -> float:
+        if not target.failures:
+            return max(_PERIOD_S, target.check.period_s)
+        if target.passing is False:  # Linux refuses only one datagram a second from each host.
+            return min(_PERIOD_S, (len(self._targets) + 1) * _RETRY_S)
+        return _RETRY_S
+
+    def _log(self, target: Target) -> None:
+        # In a cluster, a logged warning would repeat that of the status.
+        is_warning = not (target.passing or self._group.config.is_from_operator)
+        self._group.log(
+            logging.WARNING if is_warning else logging.INFO,
+            f"health check {target.check.name} {'passes' if target.passing else 'fails'} at the "
+            f"virtual IP {target.address}: {target.result.message}",
+        )
+
+    async def _ask(self, target: Target) -> Attempt:
         action = target.check.action
         desired = self._group.desired
         assert isinstance(action, ServerAction)
@@ -171,13 +206,13 @@ class VirtualIpChecks:
         if target.address.version == 6 and target.address.is_link_local:
             host += f"%{desired.link.index}"
         check = replace(target.check, action=replace(action, host=host))
-        return await run_once(check, self._group.services.netlink.snapshot)
+        return await run_attempt(check, self._group.services.netlink.snapshot)
 
     def _term(self) -> object:
         engine = self._group.engine
         return engine.since, engine.master and (engine.master.source, engine.master.rank.sender_id)
 
-    def _why_not_asked(self, target: _Target) -> str:
+    def _why_not_asked(self, target: Target) -> str:
         """Return why a failure at the address would prove nothing now, or "" if it would."""
         group = self._group
         master = group.engine.master

@@ -14,7 +14,6 @@ from lab.hosts.dns import (
     CHANGE_S,
     CONFIGURATION,
     NAMES,
-    PAGE,
     START,
     UPSTREAM,
     VIP,
@@ -27,7 +26,7 @@ from lab.hosts.systemd import Systemd
 from lab.machines.two_hosts import COMMAND_S, CREATE_KEY, WITHOUT_MIRROR_AND_SSH
 from tools.image import cached_archive, commit_layer
 
-ASK, HAND_OVER = code_blocks(PAGE, "5. Try both hosts")
+ASK, HAND_OVER = code_blocks("docs/how-to/dns.md", "5. Try both hosts")
 DNSMASQ_IMAGE = "kubecarp.test/dnsmasq:1"
 
 

@@ -36,7 +36,7 @@ PASSED = (True, "HTTP status 200")
 
 
 async def _attempt(check: HealthCheck) -> tuple[bool, str]:
-    return (await health._attempt(check, Links()))[:2]
+    return (await health.run_attempt(check, Links()))[:2]
 
 
 @asynccontextmanager
@@ -751,7 +751,7 @@ def test_a_passing_check_ignores_refused_connections_for_its_restart_grace():
 
 async def test_a_reset_counts_like_a_refusal_for_the_restart_grace():
     with server_in_a_thread(reset_when_closed) as port:
-        assert (await health._attempt(check(HttpGet(port=port)), Links())).was_refused
+        assert (await health.run_attempt(check(HttpGet(port=port)), Links())).was_refused
 
 
 async def test_a_check_fails_when_its_server_stays_away_beyond_the_restart_grace():
