@@ -300,7 +300,7 @@ def test_no_prometheus_objects_are_rendered_by_default(helm: Helm) -> None:
 
 def test_alerts_are_switched_and_labelled_one_by_one(helm: Helm) -> None:
     every = one_of(helm.render(ALL_ON), "PrometheusRule")["spec"]["groups"][0]["rules"]
-    assert len(every) == 17
+    assert len(every) == 18
     assert all(rule["labels"] == {"severity": "page", "team": "network"} for rule in every)
     assert every[0]["annotations"]["runbook_url"] == "https://wiki.example.org/kubecarp#no-master"
     some = one_of(helm.render(SERVICE_MONITORS), "PrometheusRule")["spec"]["groups"][0]["rules"]

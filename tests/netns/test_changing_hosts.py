@@ -127,13 +127,13 @@ def test_no_member_takes_the_own_address_of_another_one(lab, owner_is_first):
 
 FAULTY = """
 import os, runpy, sys
-from carp_protocol.election.engine import Engine
-flag, sound = sys.argv[1], Engine.handle_timer
-def handle_timer(self, now):
-    if self.config.name == "web" and os.path.exists(flag):
+from carp_protocol.election.advertiser import Advertiser
+flag, sound = sys.argv[1], Advertiser.advertise
+def advertise(self, now, **options):  # Unlike the engine's timer, this runs on the fast path too.
+    if self._member.config.name == "web" and os.path.exists(flag):
         raise ZeroDivisionError
-    sound(self, now)
-Engine.handle_timer = handle_timer
+    sound(self, now, **options)
+Advertiser.advertise = advertise
 sys.argv = sys.argv[4:]
 runpy.run_module("carp_sidecar", run_name="__main__")
 """
@@ -153,14 +153,14 @@ def test_an_error_in_one_group_hands_over_that_group_alone(lab):
     assert faulty.wait_state("BACKUP")["warnings"] == []
     assert faulty.host.held_addresses() == ["10.77.0.102"]
     assert (faulty.pid, faulty.group("db")["transitions"]) == before
-    faulty.wait_logged("in handle_timer")  # A report needs the place of the error.
+    faulty.wait_logged("in advertise")  # A report needs the place of the error.
     faulty.log_path.unlink()  # The lab accepts no traceback.
 
 
 @pytest.mark.acceptance
 def test_an_error_in_a_sync_group_stops_its_groups_alone(lab):
     faulty = FAULTY.replace(
-        "Engine.handle_timer = handle_timer",
+        "Advertiser.advertise = advertise",
         "import carp_protocol.election.sync_group as s; del s.SyncGroup.shared_demotions",
     )
     groups = [group(f"g{vhid}", vhid, addresses=[f"10.77.0.10{vhid}"], sync_group="router") for vhid in (2, 3)]
