@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import socket
 import time
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -60,6 +61,31 @@ def test_the_sensor_does_not_take_the_check_of_a_backup_for_a_client(lab, versio
         for as_backup, count in (True, 0), (False, 1):
             assert lab["b"].namespace.call(asyncio.run, check(as_backup=as_backup)) == (False, "Connection refused")
             assert sensor.count() == count
+
+
+@pytest.mark.parametrize("version", [4, 6])
+def test_the_sensor_ignores_the_reset_for_a_banner_that_comes_after_the_check(lab, version):
+    host = lab["a"].namespace
+    address = lab["a"].address(version)
+    family = socket.AF_INET if version == 4 else socket.AF_INET6
+    interface = SimpleNamespace(name="eth0", index=host.call(socket.if_nametoindex, "eth0"), mac=lab["a"].port().mac)
+
+    async def check():
+        asks_virtual_ip.set(True)
+        action = TcpSocket(host=address, port=22)
+        return await run_once(HealthCheck(name="x", action=action, timeout_s=LIMIT_S), Links())
+
+    with (
+        host.call(partial(socket.create_server, (address, 22), family=family)) as listener,
+        contextlib.closing(ClientSensor(interface, lambda: ((), [address]))) as sensor,
+    ):
+        host.call(sensor.count)
+        assert lab["b"].namespace.call(asyncio.run, check()) == (True, "connected")
+        with listener.accept()[0] as server:
+            wait_until(lambda: "FIN-WAIT-2" in lab["b"].namespace.run("ss", "-Htn", "state", "all"), LIMIT_S, "closed")
+            server.send(b"SSH-2.0")
+            wait_until(lambda: server.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR), LIMIT_S, "the reset arrives")
+        assert sensor.count() == 0
 
 
 def test_the_sensor_leaves_no_old_packets_for_a_later_count(lab):

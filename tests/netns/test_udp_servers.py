@@ -160,6 +160,10 @@ def test_a_client_that_keeps_its_port_reaches_the_new_container(lab, is_forgotte
 OTHER_CHANGES = {
     "another container": "true",
     "a reload of the firewall": "iptables-nft-save | iptables-nft-restore",
+    "a slow reload": (
+        "rule=$(iptables-nft -t nat -S DOCKER | tail -1); iptables-nft -t nat -F DOCKER;"
+        "iptables-nft -t nat -A OUTPUT -j DOCKER; sleep 1; iptables-nft -t nat $rule"
+    ),
     "a filter rule": "iptables-nft -N DOCKER-USER; iptables-nft -A DOCKER-USER -d 172.17.0.2 -p tcp -j DROP",
 }
 

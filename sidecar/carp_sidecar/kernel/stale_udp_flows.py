@@ -30,33 +30,35 @@ _log = logging.getLogger(__name__)
 
 _RUNTIMES = b"DOCKER", b"docker-bridges", b"NETAVARK", b"netavark", b"CNI-DN-", b"cni_hostport"
 """Parts of the names of the chains and tables in which Docker, Podman and CNI publish ports."""
-_NAT = b"nat\0"
-"""The name of the table of iptables, and of the expression of nftables."""
+_DNAT_TARGET = nft.text(1, "DNAT")  # NFTA_TARGET_NAME
+_NAT_EXPRESSION = nft.text(nft.EXPR_NAME, "nat")
 _MAX_CHANGES = 1024
 _QUIET_S = 0.5
 
 
 class RuleChange(NamedTuple):
-    """A NAT rule that a container runtime has added or deleted."""
+    """A DNAT rule that a container runtime has added or deleted."""
 
     is_added: bool
     rule: bytes
     """The rule contains the packed address and port of its container, so we need not decode it."""
 
 
+def is_about_containers(data: bytes) -> bool:
+    """Return whether a notification of nftables names a chain or table of a container runtime."""
+    return any(name in data for name in _RUNTIMES)
+
+
 def rule_changes(notification: bytes) -> list[RuleChange]:
-    """Return the changes of container runtimes in a datagram of nftables."""
-    if not _is_of_runtime(notification):
-        return []
+    """Return the changes of published ports in a datagram of nftables."""
     return [
         RuleChange(kind == nft.NEWRULE, body)
-        for kind, _, body in decode.notifications(notification)
-        if kind in (nft.NEWRULE, nft.DELRULE) and _is_of_runtime(body)
+        for kind, table, body in decode.notifications(notification)
+        if kind in (nft.NEWRULE, nft.DELRULE)
+        and is_about_containers(body)
+        # The name of iptables' table has the same bytes as that of the expression.
+        and (_DNAT_TARGET if table.name == "nat" else _NAT_EXPRESSION) in body
     ]
-
-
-def _is_of_runtime(data: bytes) -> bool:
-    return _NAT in data and any(name in data for name in _RUNTIMES)
 
 
 class StaleUdpFlows:
@@ -70,10 +72,17 @@ class StaleUdpFlows:
         self._pass: Future[None] | None = None
 
     def note(self, changes: Sequence[RuleChange]) -> None:
-        """Record changes. Only a new rule can give a flow a better place to go."""
+        """Record that a runtime is at work, with its changes of published ports, if any.
+
+        Only a new rule can give a flow a better place to go.
+        """
         self._changes += changes
         if self._timer or any(change.is_added for change in changes):
             self._wait_for_quiet()
+
+    def forget(self) -> None:
+        """Drop the recorded changes, because later ones that undo them may have been lost."""
+        self._changes.clear()
 
     def _wait_for_quiet(self) -> None:
         if self._timer:
