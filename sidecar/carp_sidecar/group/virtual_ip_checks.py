@@ -35,7 +35,7 @@ _PERIOD_S = 10.0
 """The shortest period while a check passes, because each attempt shows in the server's log."""
 _RETRY_S = 1.0
 _MIN_FAILURES = 8
-"""So many attempts in a row have to fail. With 5 % packet loss, chance does that once in 10^8."""
+"""How many attempts in a row have to fail. With 5 % packet loss, that happens once in 10^8."""
 _MOVE_S = 2.0
 """The time for a master whose check has failed to tell its backups, even in Compatible mode."""
 _NO_RESULT = Attempt(False, "not checked yet")
@@ -112,7 +112,7 @@ class VirtualIpChecks:
         return bool(self._targets)
 
     def update(self, config: GroupConfig) -> None:
-        """Follow the group's configuration. If the checks or addresses differ, start anew."""
+        """Follow the group's configuration. If the checks or addresses differ, start again."""
         links = self._group.services.netlink.snapshot
         checks = [
             check for check in config.health_checks if runs_at_virtual_ips(check, config, links)

@@ -118,7 +118,7 @@ def _delete(addresses: Collection[bytes], changes: Sequence[RuleChange]) -> None
 def _stale_flows(
     kernel: Netfilter, addresses: Collection[bytes], changes: Sequence[RuleChange]
 ) -> Iterator[conntrack.Connection]:
-    """Yield the flows that nobody has answered, and those to a container that is gone."""
+    """Yield the flows that have had no reply, and those to a container that is gone."""
     udp = partial(conntrack.connections, kernel, hints=addresses, protocols=(socket.IPPROTO_UDP,))
     yield from udp(status=0, mask=conntrack.SEEN_REPLY | conntrack.TRANSLATED)
     if all(change.is_added for change in changes):

@@ -367,16 +367,22 @@ def wait_master(master: Sidecar, *others: Sidecar, name: str | None = None, time
         other.wait_state("BACKUP", timeout_s, name)
 
 
-def hand_over(master: Sidecar, successor: Sidecar, name: str | None = None, **fields: Any) -> None:
+def hand_over(
+    master: Sidecar, successor: Sidecar, name: str | None = None, *, among: Sequence[Sidecar] = (), **fields: Any
+) -> None:
     """Move a group from ``master`` to ``successor``, and wait until both have settled.
 
     A refusal raises LabError. But a master waits only 400 ms for the successor of a handover that it has begun. On a
-    busy machine it may therefore take the group back, and is then asked again.
+    busy machine it may therefore take the group back, and is then asked again. A third member may also step in for a
+    late successor. If ``among`` lists all members, that one is then asked.
     """
+    members = among or [master, successor]
 
     def has_moved() -> bool:
+        nonlocal master
         master.request("handover", **({"group": name} if name else {}), **fields)
-        return wait_single_master([master, successor], name) is successor
+        master = wait_single_master(members, name)
+        return master is successor
 
     wait_until(has_moved, 30, f"{successor.host.name} takes over", every_s=0.5)
 

@@ -63,6 +63,7 @@ def lookup(words: Sequence[str]) -> Lookup | None:
     is_plain = _PLAIN_WORDS.fullmatch(arguments) and arguments.split() == list(words[1:])
     if program not in _OPTIONS or not is_plain:
         return None
+    # Each known option is taken out, so that anything unknown remains as a further operand.
     options = {}
     for option, pattern in _OPTIONS[program].items():
         whole_word = re.compile(rf"(?<!\S){pattern}(?!\S)")
@@ -78,6 +79,7 @@ def lookup(words: Sequence[str]) -> Lookup | None:
 
 
 def _translate(program: str, name: str, server: str, *, options: dict[str, str]) -> Lookup | None:
+    """Refuse an address, for which ``host`` would ask for PTR, and a name that gets a domain."""
     port = int(options.get("port", DNS_PORT))
     is_name = re.fullmatch(DNS_NAME, name) and len(name) <= 253 and re.search("[a-zA-Z]", name)
     is_searched = program != "dig" and "." not in name and name != "localhost"
