@@ -3,7 +3,8 @@
 A master checks its server at 127.0.0.1. That misses a server that does not listen at the virtual
 IP or replies from another address, and a firewall that drops the requests. Only another host can
 notice those. The result never reaches the election: all hosts usually have the same mistake, and
-the fault may also be on the backup's side.
+the fault may also be on the backup's side. The packets are marked (``health_checks/sockets.py``),
+so that the master does not count them as clients either.
 
 A failure is reported only after the master's own check would have failed too, and only while the
 master stays the same. So a failover, a pause or a stopped server raises no alarm here.
@@ -37,7 +38,7 @@ _RETRY_S = 1.0
 _MIN_FAILURES = 8
 """How many attempts in a row have to fail. With 5 % packet loss, that happens once in 10^8."""
 _MOVE_S = 2.0
-"""The time for a master whose check has failed to tell its backups, even in Compatible mode."""
+"""How long the backups need to learn of a master's failed check, even in Compatible mode."""
 _NO_RESULT = Attempt(False, "not checked yet")
 
 Address = IPv4Address | IPv6Address

@@ -40,7 +40,7 @@ class Pair:
     def __init__(self, lab, systems):
         self.lab = lab
         self.prefix = ""
-        """What the commands of kubecarp begin with, if it runs in a container."""
+        """The prefix of kubecarp's commands, if it runs in a container."""
         self._systems = systems
 
     def on(self, name, commands):

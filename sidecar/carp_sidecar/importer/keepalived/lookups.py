@@ -79,7 +79,11 @@ def lookup(words: Sequence[str]) -> Lookup | None:
 
 
 def _translate(program: str, name: str, server: str, *, options: dict[str, str]) -> Lookup | None:
-    """Refuse an address, for which ``host`` would ask for PTR, and a name that gets a domain."""
+    """Build the check from the parsed command, or return None if it would ask something else.
+
+    ``host`` and ``nslookup`` ask for the PTR record of an address, and add a search domain to a
+    name without a dot.
+    """
     port = int(options.get("port", DNS_PORT))
     is_name = re.fullmatch(DNS_NAME, name) and len(name) <= 253 and re.search("[a-zA-Z]", name)
     is_searched = program != "dig" and "." not in name and name != "localhost"
