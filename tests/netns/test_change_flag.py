@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from carp_common.kernel.events import NETWORK, NFTABLES, ChangeFlag
+from carp_common.kernel.events import NETWORK, ChangeFlag
 from lab.hosts.namespace import Namespace
 
 pytestmark = pytest.mark.needs("netns", "ipv6", "nft")
@@ -33,7 +33,10 @@ CHANGES = [
 
 def test_each_change_sets_the_flag_once(monkeypatch):
     monkeypatch.setattr("carp_common.kernel.events._RECHECK_S", 3600)
-    with contextlib.closing(Namespace("flag")) as namespace, contextlib.closing(ChangeFlag(NETWORK, NFTABLES)) as flag:
+    with (
+        contextlib.closing(Namespace("flag")) as namespace,
+        contextlib.closing(ChangeFlag(NETWORK, with_nftables=True)) as flag,
+    ):
         assert (namespace.call(flag.take), flag.take()) == (True, False)
         for change in CHANGES:
             namespace.run("sh", "-c", change)

@@ -1,9 +1,11 @@
-"""The sidecar reacts to what other programs do to nftables and to the routing, without waiting for a poll."""
+"""The sidecar reacts to what other programs do to nftables and to the routing, within a fraction of a second."""
 
+import contextlib
 import time
 
 import pytest
 
+from carp_detour.kernel.access import LINUX
 from lab.hosts.draining import ruleset, wait_in_ruleset
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import STEADY, VIP4, Sidecar, group, start_cluster
@@ -18,6 +20,7 @@ FIREWALL = f"""table inet wall {{
     chain other {{ {FILLER} }}
 }}
 """
+NFTABLES_GROUP = 1 << 6
 NEW_RULE = "add rule inet wall input iifname eth0 drop\n"
 
 
@@ -26,7 +29,8 @@ def our_rules(host):
 
 
 @pytest.mark.parametrize(
-    "change", ["flush ruleset", "flush table inet {fence}", "flush table inet {clients}", "{saved}"]
+    "change",
+    ["flush ruleset", "flush table inet {fence}", "flush table inet {clients}", "flush ruleset\n{saved}", "{saved}"],
 )
 def test_our_tables_return_whatever_another_program_does_to_them(lab, goal, change):
     (member,) = start_cluster(lab, 1, **STEADY)
@@ -36,7 +40,7 @@ def test_our_tables_return_whatever_another_program_does_to_them(lab, goal, chan
     before = sorted(our_rules(member.host))
     fence = member.status()["fence"]["table"]
     clients = next(word for word in host.run("nft", "list tables").split() if "clients" in word)
-    saved = "flush ruleset\n" + host.run("nft", "list ruleset")
+    saved = host.run("nft", "list ruleset")
     time.sleep(0.5)
     host.run("nft", "-f", "-", stdin=change.format(fence=fence, clients=clients, saved=saved))
     began = time.monotonic()
@@ -44,6 +48,18 @@ def test_our_tables_return_whatever_another_program_does_to_them(lab, goal, chan
     if "clients" not in change:
         wait_until(lambda: member.status()["fence"]["rebuilt"] == 1, LIMIT_S, "the status counts it", 0.01)
     goal("the rules are back", 1000 * (time.monotonic() - began), limit_ms=500)
+
+
+def test_no_socket_makes_the_kernel_buffer_the_notifications_of_nftables(lab):
+    """They would take 8 KB of memory for each element in the transactions of a firewall."""
+    (member,) = start_cluster(lab, 1, **STEADY)
+    wait_rules(member)
+    with contextlib.closing(LINUX.watch()) as flag_of_detour:
+        member.host.namespace.call(flag_of_detour.take)
+        sockets = [line.split() for line in member.host.namespace.run("cat", "/proc/net/netlink").splitlines()[1:]]
+    groups_of_netfilter = [int(groups, 16) for _, protocol, _, groups, *_ in sockets if protocol == "12"]
+    assert groups_of_netfilter
+    assert not any(groups & NFTABLES_GROUP for groups in groups_of_netfilter)
 
 
 def test_the_transactions_of_others_and_our_own_cause_no_write(lab):
@@ -72,7 +88,7 @@ def test_a_group_leaves_the_virtual_mac_for_a_new_rule_beside_many_others(lab, g
     a.host.namespace.run("nft", "-f", "-", stdin=change)
     began = time.monotonic()
     wait_until(lambda: not a.group()["virtual_mac"], LIMIT_S, "it has the MAC of the interface", 0.01)
-    goal("the rule applies", 1000 * (time.monotonic() - began), limit_ms=500)
+    goal("the rule applies", 1000 * (time.monotonic() - began), limit_ms=2000)
 
 
 @pytest.mark.parametrize("removal", ["route del 10.99.0.0/24", "rule del from 10.98.0.0/24"])

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from carp_common.kernel.priorities import CHECK_TRAFFIC_CLASS
 from carp_protocol.settings.config import Dns, HealthCheck, TcpSocket
 from carp_sidecar.health_checks.monitor import run_once
 from carp_sidecar.health_checks.sockets import asks_virtual_ip
@@ -86,6 +87,26 @@ def test_the_sensor_ignores_the_reset_for_a_banner_that_comes_after_the_check(la
             server.send(b"SSH-2.0")
             wait_until(lambda: server.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR), LIMIT_S, "the reset arrives")
         assert sensor.count() == 0
+
+
+@pytest.mark.parametrize("version", [4, 6])
+def test_the_sensor_ignores_a_check_that_uses_ecn(lab, version):
+    host = lab["a"].namespace
+    address = lab["a"].address(version)
+    family = socket.AF_INET if version == 4 else socket.AF_INET6
+    option = (socket.IPPROTO_IP, socket.IP_TOS) if version == 4 else (socket.IPPROTO_IPV6, socket.IPV6_TCLASS)
+    interface = SimpleNamespace(name="eth0", index=host.call(socket.if_nametoindex, "eth0"), mac=lab["a"].port().mac)
+    with (
+        host.socket(family, socket.SOCK_DGRAM) as server,
+        lab["b"].namespace.socket(family, socket.SOCK_DGRAM) as backup,
+        contextlib.closing(ClientSensor(interface, lambda: ((), [address]))) as sensor,
+    ):
+        server.bind((address, 53))
+        server.settimeout(LIMIT_S)
+        host.call(sensor.count)
+        backup.setsockopt(*option, CHECK_TRAFFIC_CLASS | 0b10)
+        backup.sendto(b"?", (address, 53))
+        assert (server.recv(1), sensor.count()) == (b"?", 0)
 
 
 def test_the_sensor_leaves_no_old_packets_for_a_later_count(lab):

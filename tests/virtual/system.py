@@ -20,12 +20,13 @@ import time
 from functools import partial
 from types import SimpleNamespace
 
-from carp_common.kernel.events import NFTABLES, KernelEvents
+from carp_common.kernel.events import KernelEvents
 from carp_common.kernel.nft_encoding import extend_transaction
 from carp_common.kernel.routes import destinations_over, matching_route
 from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.daemon import daemon  # noqa: F401 - it loads all modules of a running sidecar
+from carp_sidecar.daemon.nftables_watch import NftablesWatch
 from carp_sidecar.demo.simulated.host import KernelBehaviour as Mood
 from carp_sidecar.demo.simulated.world import KERNEL_S
 from carp_sidecar.fencing import fence
@@ -168,10 +169,9 @@ def exchange_with_nftables(transactions):
     return next(filter(None, [transaction(kernel().nftables) for transaction in transactions]), 0)
 
 
-def events_of_kernel(callbacks):
-    """Report the removal of the tables as a loss of notifications, after which the daemon checks them."""
-    nftables = kernel().nftables
-    nftables.on_removal = partial(callbacks[NFTABLES][0], None)
+def watch_nftables(on_change, *_):
+    """Report the removal of the tables, after which the daemon checks them."""
+    kernel().nftables.on_removal = partial(on_change, ())
     return SimpleNamespace(close=lambda: None)
 
 
@@ -224,9 +224,10 @@ def stand_ins(clock, dice):
         (read_host_ports, list),
         (
             interface_scanner.InterfaceScanner,
-            lambda: SimpleNamespace(sockets=(), rule_sets=(), note_nftables=None, close=lambda: None),
+            lambda: SimpleNamespace(sockets=(), rule_sets=(), note_nftables=lambda: None, close=lambda: None),
         ),
-        (KernelEvents, events_of_kernel),
+        (KernelEvents, lambda _: SimpleNamespace(close=lambda: None)),
+        (NftablesWatch, watch_nftables),
     ]
 
 

@@ -4,11 +4,12 @@ A notification can be lost, because the kernel does not wait for a slow reader. 
 None, and has to compare the kernel's state with its own. It also gets None at the start, and every
 few seconds if the kernel refuses the subscription. So a callback that handles None needs no timer.
 
-A large transaction of another program causes thousands of notifications. A callback should search
-the raw datagram for what concerns it, and decode only the few datagrams that match.
-
 Work that runs at an interval anyway needs no callback. It asks a ``ChangeFlag`` whether it can be
 left out this time.
+
+Never subscribe to the notifications of nftables. As soon as one socket on the machine does, each
+transaction holds 8 KB of kernel memory for every rule and element until it ends. A firewall that
+loads a blocklist of 100 000 addresses would need 800 MB. Ask a ``NftablesFlag`` instead.
 """
 
 import contextlib
@@ -21,6 +22,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
+from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.socket_buffers import enlarge_buffers
 
 Callback = Callable[[bytes | None], None]
@@ -41,9 +43,33 @@ class Source(NamedTuple):
     """Gets the new socket, for example to attach a filter."""
 
 
-NFTABLES = Source(protocol=12, groups=(7,))  # NETLINK_NETFILTER, NFNLGRP_NFTABLES
 NETWORK = Source(protocol=0, groups=(1, 5, 7, 8, 9, 11, 19, 24, 25, 32))  # NETLINK_ROUTE
 """Links, addresses, routes, next hops, policy rules, and the sysctls forwarding and rp_filter."""
+
+
+class NftablesFlag:
+    """Tells whether any program has changed nftables, by the number of the last transaction."""
+
+    def __init__(self) -> None:
+        self._kernel = Netfilter()
+        self._generation: bytes | None = None
+        self._retry_at = 0.0
+
+    def take(self) -> bool:
+        """Return whether this is the first call, or nftables may have changed since the last."""
+        if time.monotonic() < self._retry_at:
+            return False
+        former = self._generation
+        try:
+            self._generation = self._kernel.generation()
+        except OSError:  # A kernel without nftables tries to load its module for each request.
+            self._generation = None
+            self._retry_at = time.monotonic() + _RECHECK_S
+        return former is None or self._generation != former
+
+    def close(self) -> None:
+        """Close the socket."""
+        self._kernel.close()
 
 
 class ChangeFlag:
@@ -53,7 +79,8 @@ class ChangeFlag:
     nothing wakes up for them. A storm of changes therefore costs no more than a single one.
     """
 
-    def __init__(self, *sources: Source) -> None:
+    def __init__(self, *sources: Source, with_nftables: bool = False) -> None:
+        self._nftables = NftablesFlag() if with_nftables else None
         self._sockets: dict[Source, socket.socket | None] = dict.fromkeys(sources)
         self._recheck_at = 0.0
 
@@ -70,12 +97,16 @@ class ChangeFlag:
                 with contextlib.suppress(OSError):
                     self._sockets[source] = _subscribe(source, buffer_bytes=1)
             is_set |= sock is None or _discard_pending(sock)
+        if self._nftables:
+            is_set |= self._nftables.take()
         if is_set:
             self._recheck_at = now + _RECHECK_S
         return is_set
 
     def close(self) -> None:
         """Close the sockets."""
+        if self._nftables:
+            self._nftables.close()
         for sock in filter(None, self._sockets.values()):
             sock.close()
         self._sockets = dict.fromkeys(self._sockets)

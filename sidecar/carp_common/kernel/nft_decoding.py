@@ -4,27 +4,11 @@ from collections.abc import Iterator
 
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.netfilter import Netfilter
-from carp_common.kernel.netlink import Message, attributes, messages
+from carp_common.kernel.netlink import attributes
 
 # linux/netfilter/nf_tables_compat.h
 _MATCH_NAME = 1
 _MATCH_INFO = 3
-
-
-def notifications(datagram: bytes) -> Iterator[tuple[int, nft.Table, bytes]]:
-    """Yield the type, the table and the attributes of each change that the kernel reports."""
-    for message in messages(datagram):
-        kind = message.kind & 0xFF
-        body = message.body[4:]
-        first, name = next(attributes(body), (0, b""))
-        if kind != nft.NEWGEN and first == nft.TABLE_NAME:
-            yield kind, nft.Table(message.body[0], text(name)), body
-
-
-def end_of_transaction(datagram: bytes) -> Message | None:
-    """Return the notification that ends those of a transaction. It has a datagram of its own."""
-    first = next(messages(datagram), None)
-    return first if first and first.kind & 0xFF == nft.NEWGEN else None
 
 
 def expressions(rule: bytes) -> Iterator[tuple[str, dict[int, bytes]]]:

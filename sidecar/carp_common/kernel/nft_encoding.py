@@ -193,11 +193,7 @@ GETSET = 10
 NEWELEMENT = 12
 GETELEMENT = 13
 DELELEMENT = 14
-NEWGEN = 15
 GETGEN = 16
-
-OUR_SEQUENCE = 0xCA7B0000
-"""The sequence number of our transactions. The kernel's notification of their end repeats it."""
 
 
 # User data of a set, which tells the ``nft`` command the byte order of the keys.
@@ -205,6 +201,7 @@ _KEYS_IN_HOST_ORDER = struct.pack("=BBI", 0, 4, 1)  # NFTNL_UDATA_SET_KEYBYTEORD
 _KEYS_IN_NETWORK_ORDER = struct.pack("=BBI", 0, 4, 2)
 _GENUINE = "genuine"
 _GENUINE_KEY = struct.pack("=I", 1)
+_COPIED_KEY = _GENUINE_KEY[::-1]
 _LONGEST_COMMENT = 127
 FIRST_SMALL_REGISTER = 8
 """The number of the first 4-byte register (``NFT_REG32_00``), which overlaps ``REGISTER``."""
@@ -274,9 +271,9 @@ def transaction(messages: Sequence[bytes]) -> bytes:
     end = request(_BATCH_END, 0, subsystem)
     body = bytearray().join(messages)
     *_, last = split(messages[-1])  # An item may consist of several messages.
-    for offset, more_flags in (0, 0), (len(body) - len(last), ACK):
-        length, kind, flags, _, port = HEADER.unpack_from(body, offset)
-        HEADER.pack_into(body, offset, length, kind, flags | more_flags, OUR_SEQUENCE, port)
+    offset = len(body) - len(last)
+    length, kind, flags, sequence, port = HEADER.unpack_from(body, offset)
+    HEADER.pack_into(body, offset, length, kind, flags | ACK, sequence, port)
     return begin + body + end
 
 
@@ -311,6 +308,10 @@ class Table(NamedTuple):
     def find_genuine(self) -> bytes:
         """Like ``find``, but fail for a copy (``skip_in_copy``). The table needs a base chain."""
         return self.find_elements(_GENUINE, [_GENUINE_KEY])
+
+    def find_copy(self) -> bytes:
+        """Like ``find``, but succeed only if a saved rule set was loaded into the table."""
+        return self.find_elements(_GENUINE, [_COPIED_KEY])
 
     def remove(self) -> list[bytes]:
         """Delete the table, whether it exists or not.

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import NamedTuple
 
-from carp_common.kernel.events import NETWORK, NFTABLES, ChangeFlag
+from carp_common.kernel.events import NETWORK, ChangeFlag
 from carp_common.kernel.netfilter import Netfilter
 from carp_detour.kernel import uplink
 from carp_detour.kernel.uplink import Uplink
@@ -19,7 +19,7 @@ class Kernel(NamedTuple):
     address_changes: Callable[[], Iterable[object]] = uplink.address_changes
     find_uplink: Callable[[bytes, list[tuple[int, bytes]]], Uplink] = uplink.find_uplink
     has_smaller_mtu: Callable[[Uplink], bool] = uplink.has_smaller_mtu
-    watch: Callable[[], ChangeFlag] = partial(ChangeFlag, NETWORK, NFTABLES)
+    watch: Callable[[], ChangeFlag] = partial(ChangeFlag, NETWORK, with_nftables=True)
     """Returns a new flag that shows when the answers of the other functions may have changed."""
 
 

@@ -13,12 +13,12 @@ so we wait until the rules have come to rest.
 import asyncio
 import contextlib
 import logging
+import re
 import socket
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache, partial
-from typing import NamedTuple
 
 from carp_common.kernel import conntrack
 from carp_common.kernel import nft_decoding as decode
@@ -28,37 +28,24 @@ from carp_sidecar.runtime.timers import in_slices
 
 _log = logging.getLogger(__name__)
 
-_RUNTIMES = b"DOCKER", b"docker-bridges", b"NETAVARK", b"netavark", b"CNI-DN-", b"cni_hostport"
+_RUNTIMES = re.compile(b"DOCKER|docker-bridges|NETAVARK|netavark|CNI-DN-|cni_hostport")
 """Parts of the names of the chains and tables in which Docker, Podman and CNI publish ports."""
 _DNAT_TARGET = nft.text(1, "DNAT")  # NFTA_TARGET_NAME
-_NAT_EXPRESSION = nft.text(nft.EXPR_NAME, "nat")
-_MAX_CHANGES = 1024
+_MAX_REMOVED = 1024
 _QUIET_S = 0.5
 
+PublishedPorts = Mapping[tuple[nft.Table, bytes], bytes]
+"""The DNAT rules of container runtimes, by table and handle.
 
-class RuleChange(NamedTuple):
-    """A DNAT rule that a container runtime has added or deleted."""
-
-    is_added: bool
-    rule: bytes
-    """The rule contains the packed address and port of its container, so we need not decode it."""
+A rule contains the packed address and port of its container, so we need not decode it.
+"""
 
 
-def is_about_containers(data: bytes) -> bool:
-    """Return whether a notification of nftables names a chain or table of a container runtime."""
-    return any(name in data for name in _RUNTIMES)
-
-
-def rule_changes(notification: bytes) -> list[RuleChange]:
-    """Return the changes of published ports in a datagram of nftables."""
-    return [
-        RuleChange(kind == nft.NEWRULE, body)
-        for kind, table, body in decode.notifications(notification)
-        if kind in (nft.NEWRULE, nft.DELRULE)
-        and is_about_containers(body)
-        # The name of iptables' table has the same bytes as that of the expression.
-        and (_DNAT_TARGET if table.name == "nat" else _NAT_EXPRESSION) in body
-    ]
+def publishes_port(rule: bytes) -> bool:
+    """Return whether an nftables rule is a DNAT rule of a container runtime."""
+    return _RUNTIMES.search(rule) is not None and (
+        _DNAT_TARGET in rule or any(name == "nat" for name, _ in decode.expressions(rule))
+    )
 
 
 class StaleUdpFlows:
@@ -66,45 +53,50 @@ class StaleUdpFlows:
 
     def __init__(self, addresses: Callable[[], Collection[bytes]]) -> None:
         self._addresses = addresses
-        self._changes: deque[RuleChange] = deque(maxlen=_MAX_CHANGES)
+        self._ports: PublishedPorts | None = None
+        self._removed: deque[bytes] = deque(maxlen=_MAX_REMOVED)
+        """The rules that have disappeared since the last pass."""
+        self._has_new_rule = False
+        """Only a new rule can give a flow a better place to go."""
         self._timer: asyncio.TimerHandle | None = None
         self._thread = ThreadPoolExecutor(1, "conntrack")
         self._pass: Future[None] | None = None
 
-    def note(self, changes: Sequence[RuleChange]) -> None:
-        """Record that a runtime is at work, with its changes of published ports, if any.
-
-        Only a new rule can give a flow a better place to go.
-        """
-        self._changes += changes
-        if self._timer or any(change.is_added for change in changes):
-            self._wait_for_quiet()
-
-    def forget(self) -> None:
-        """Drop the recorded changes, because later ones that undo them may have been lost."""
-        self._changes.clear()
-
-    def _wait_for_quiet(self) -> None:
+    def note_change(self) -> None:
+        """Wait for ``note_ports``, because nftables has changed and the last ports may be wrong."""
         if self._timer:
             self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_later(_QUIET_S, self._start)
 
-    def _start(self) -> None:
-        self._timer = None
+    def note_ports(self, ports: PublishedPorts) -> None:
+        """Record the ports that are published now, and clean up soon if one of them is new."""
+        former = ports if self._ports is None else self._ports
+        self._ports = ports
+        self._removed += (former[key] for key in former.keys() - ports.keys())
+        self._has_new_rule |= not ports.keys() <= former.keys()
+        if self._has_new_rule:
+            self._wait_for_quiet(ports)
+
+    def _wait_for_quiet(self, ports: PublishedPorts) -> None:
+        self.note_change()
+        self._timer = asyncio.get_running_loop().call_later(_QUIET_S, self._start, ports)
+
+    def _start(self, ports: PublishedPorts) -> None:
         if self._pass and not self._pass.done():
-            self._wait_for_quiet()
+            self._wait_for_quiet(ports)
             return
-        changes = list(self._changes)
-        self._changes.clear()
         if addresses := self._addresses():
-            loop = asyncio.get_running_loop()
-            self._pass = self._thread.submit(in_slices, loop, _delete, addresses, changes)
+            delete = partial(_delete, addresses, ports.values(), list(self._removed))
+            self._pass = self._thread.submit(in_slices, asyncio.get_running_loop(), delete)
+        self._removed.clear()
+        self._has_new_rule = False
 
 
-def _delete(addresses: Collection[bytes], changes: Sequence[RuleChange]) -> None:
+def _delete(
+    addresses: Collection[bytes], rules: Collection[bytes], removed: Collection[bytes]
+) -> None:
     try:
         with contextlib.closing(Netfilter()) as kernel:
-            flows = _stale_flows(kernel, addresses, changes)
+            flows = _stale_flows(kernel, addresses, rules, removed)
             ours = (flow for flow in flows if flow.original.destination in addresses)
             conntrack.delete_connections(kernel, ours)
     except OSError as error:
@@ -116,19 +108,24 @@ def _delete(addresses: Collection[bytes], changes: Sequence[RuleChange]) -> None
 
 
 def _stale_flows(
-    kernel: Netfilter, addresses: Collection[bytes], changes: Sequence[RuleChange]
+    kernel: Netfilter,
+    addresses: Collection[bytes],
+    rules: Collection[bytes],
+    removed: Collection[bytes],
 ) -> Iterator[conntrack.Connection]:
     """Yield the flows that have had no reply, and those to a container that is gone."""
     udp = partial(conntrack.connections, kernel, hints=addresses, protocols=(socket.IPPROTO_UDP,))
     yield from udp(status=0, mask=conntrack.SEEN_REPLY | conntrack.TRANSLATED)
-    if all(change.is_added for change in changes):
+    if not removed:
         return  # A busy server has many translated flows, and reading them takes seconds.
 
     @cache
     def is_gone(address: bytes, port: bytes) -> bool:
         # Another container may have got the address, so the port has to match too.
-        its_own = [change for change in changes if address in change.rule and port in change.rule]
-        return bool(its_own) and not its_own[-1].is_added
+        def leads_there(rule: bytes) -> bool:
+            return address in rule and port in rule
+
+        return any(map(leads_there, removed)) and not any(map(leads_there, rules))
 
     for flow in udp(status=conntrack.TRANSLATED, mask=conntrack.TRANSLATED):
         if is_gone(flow.reply.source, flow.reply.source_port.to_bytes(2)):

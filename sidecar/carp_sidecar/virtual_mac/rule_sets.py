@@ -8,7 +8,7 @@ import os
 import re
 import socket
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -21,6 +21,7 @@ from carp_common.kernel.netlink import DUMP, attributes, request
 from carp_common.kernel.route_messages import FRA_IIFNAME
 from carp_common.kernel.rtnetlink import RTM_GETRULE
 from carp_common.kernel.table_names import OUR_PREFIX
+from carp_sidecar.kernel.stale_udp_flows import PublishedPorts, publishes_port
 
 Pattern = bytes | int
 """How a rule names an interface: an index, a name prefix, or a full name with its NUL byte."""
@@ -122,94 +123,50 @@ _Rules = dict[nft.Table, dict[bytes, _References]]
 
 
 class Nftables:
-    """Reads the nftables rules once, and then follows the kernel's notifications of changes."""
+    """Reads the nftables rules of other programs."""
 
     def __init__(self) -> None:
-        self.rule_sets: list[RuleSet] = []
-        """The interfaces that the tables of other programs refer to."""
-        self.is_complete = False
-        """Whether the last ``read`` has seen all rules, because no transaction has disturbed it."""
+        self.published_ports: PublishedPorts | None = None
+        """A by-product of the last ``read``. None if a transaction has disturbed that."""
         self._rules: _Rules = {}
-        self._by_table: dict[nft.Table, RuleSet] = {}
-        self._set_names: dict[nft.Table, set[bytes]] = {}
-        self._watched: frozenset[bytes] = frozenset()
-        """The encoded names of the sets in which rules look up an interface."""
 
     def read(self) -> list[RuleSet]:
-        """Read all rules, and return ``rule_sets``."""
-        self.is_complete = False
+        """Return the interfaces that each table refers to."""
+        self.published_ports = None
         found: _Rules = {}
+        ports = {}
         with contextlib.closing(Netfilter()) as kernel:
             generation = kernel.generation()
-            # ``skip=0`` keeps the 4-byte netfilter header, whose first byte is the family.
-            for reply in kernel.dump(nft.message(nft.GETRULE, nft.DUMP, socket.AF_UNSPEC), skip=0):
-                if _may_matter(reply):
-                    name = decode.text(dict(attributes(reply[4:]))[nft.TABLE_NAME])
-                    _note_rule(found, nft.NEWRULE, nft.Table(reply[0], name), reply[4:])
-            is_complete = kernel.generation() == generation
-            # A transaction may have made the dump skip a rule, so nothing is forgotten then.
-            for table, rules in () if is_complete else self._rules.items():
-                found[table] = rules | found.get(table, {})
-            tables = self._rules.keys() | found.keys()
+            for table, handle, rule in _candidates(kernel):
+                if _may_name_interface(rule):
+                    found.setdefault(table, {})[handle] = _References(
+                        tuple(_comparisons(rule)), _strict_versions(rule, table.family)
+                    )
+                if publishes_port(rule):
+                    ports[table, handle] = rule
+            if kernel.generation() == generation:
+                self.published_ports = ports
+            else:  # The transaction may have made the dump skip a rule, so nothing is forgotten.
+                for table, rules in self._rules.items():
+                    found[table] = rules | found.get(table, {})
             self._rules = found
-            self._summarize(kernel, tables)
-        self.is_complete = is_complete
-        return self.rule_sets
-
-    def concerns(self, datagram: bytes) -> bool:
-        """Return whether ``follow`` needs these notifications. Any thread may call this."""
-        return _may_matter(datagram) or any(name in datagram for name in self._watched)
-
-    def follow(self, datagrams: Iterable[bytes]) -> None:
-        """Update ``rule_sets`` from the kernel's notifications."""
-        tables = set()
-        is_replaced = False
-        for datagram in datagrams:
-            for kind, table, body in decode.notifications(datagram):
-                if kind in (nft.NEWRULE, nft.DELRULE) and _may_matter(body):
-                    handle = dict(attributes(body))[nft.RULE_HANDLE]
-                    is_replaced |= kind == nft.NEWRULE and handle in self._rules.get(table, ())
-                    _note_rule(self._rules, kind, table, body)
-                if table in self._rules:
-                    tables.add(table)
-        if is_replaced:  # The end of the former rule, with the same handle, is reported later.
-            self.read()
-        elif tables:
-            with contextlib.closing(Netfilter()) as kernel:
-                self._summarize(kernel, tables)
-
-    def _summarize(self, kernel: Netfilter, tables: Iterable[nft.Table]) -> None:
-        for table in sorted(tables):
-            rules = set(self._rules.get(table, {}).values())
-            if not rules:
-                for by_table in self._rules, self._by_table, self._set_names:
-                    by_table.pop(table, None)
-                continue
-            # A set is watched before it is read, so that no new element is missed.
-            self._set_names[table] = {
-                nft.text(nft.SET_ELEM_LIST_SET, operand.name)
-                for rule in rules
-                for _, operand in rule.comparisons
-                if isinstance(operand, _SetLookup)
-            }
-            self._watched = frozenset().union(*self._set_names.values())
-            self._by_table[table] = _rule_set(kernel, table, rules)
-        self.rule_sets = list(self._by_table.values())
+            return [_rule_set(kernel, table, set(found[table].values())) for table in sorted(found)]
 
 
-def _may_matter(data: bytes) -> bool:
-    return _FIB_EXPRESSION in data or _MAY_LOAD_INTERFACE.search(data) is not None
+def _candidates(kernel: Netfilter) -> Iterator[tuple[nft.Table, bytes, bytes]]:
+    """Yield the table, the handle and the attributes of each rule that is worth decoding."""
+    # ``skip=0`` keeps the 4-byte netfilter header, whose first byte is the family.
+    for reply in kernel.dump(nft.message(nft.GETRULE, nft.DUMP, socket.AF_UNSPEC), skip=0):
+        rule = reply[4:]
+        if reply[0] in _FAMILIES and (_may_name_interface(rule) or publishes_port(rule)):
+            fields = dict(attributes(rule))
+            table = nft.Table(reply[0], decode.text(fields[nft.TABLE_NAME]))
+            if not table.name.startswith(OUR_PREFIX):
+                yield table, fields[nft.RULE_HANDLE], rule
 
 
-def _note_rule(rules: _Rules, kind: int, table: nft.Table, rule: bytes) -> None:
-    if table.family not in _FAMILIES or table.name.startswith(OUR_PREFIX):
-        return
-    handle = dict(attributes(rule))[nft.RULE_HANDLE]
-    if kind == nft.NEWRULE:
-        references = _References(tuple(_comparisons(rule)), _strict_versions(rule, table.family))
-        rules.setdefault(table, {})[handle] = references
-    else:
-        rules.get(table, {}).pop(handle, None)
+def _may_name_interface(rule: bytes) -> bool:
+    return _FIB_EXPRESSION in rule or _MAY_LOAD_INTERFACE.search(rule) is not None
 
 
 def _strict_versions(rule: bytes, family: int) -> tuple[int, ...]:
@@ -292,7 +249,7 @@ def _interfaces_in_set(
     A set stores ``eth*`` as a range that begins at ``eth``. So in a set with ranges, we treat each
     name as a prefix.
     """
-    # If another program has just removed the set, a notification of its rule's removal follows.
+    # If another program has just removed the set, that change leads to another read.
     elements = list(decode.list_elements(kernel, table, lookup.name))
     # The end of a range is an element of its own. With a concatenated key, it is instead a second
     # key in the element that starts the range.
