@@ -344,6 +344,8 @@ def test_keeping_the_crds_is_optional(helm: Helm) -> None:
         return [one["metadata"].get("annotations", {}).get("helm.sh/resource-policy") for one in objects]
 
     assert policies({}) == ["keep"] * 3
+    crds = [one for one in helm.render() if one["kind"] == "CustomResourceDefinition"]
+    assert {one["metadata"]["annotations"]["kustomize.toolkit.fluxcd.io/prune"] for one in crds} == {"disabled"}
     assert policies({"keep": False}) == [None] * 3
     assert policies({"enabled": False}) == []
 

@@ -49,7 +49,8 @@ def test_argo_cd_applies_the_pool_in_a_later_wave():
 
 def test_flux_applies_the_pool_when_the_chart_is_ready():
     _, chart, pool = documents("examples/flux/sync.yaml")
-    _, release = documents(f"{chart['spec']['path']}/release.yaml")
+    namespace, release = documents(f"{chart['spec']['path']}/release.yaml")
+    assert namespace["metadata"]["annotations"] == {"kustomize.toolkit.fluxcd.io/prune": "disabled"}
     assert_is_chart(release["spec"]["chart"]["spec"]["chart"], release["spec"]["values"])
     assert chart["spec"]["wait"]
     assert pool["spec"]["path"] == f"./{POOL}"

@@ -15,6 +15,7 @@ metadata:
     {{- include "kubecarp.outlastsDaemonSet" $ | nindent 4 }}
   {{- if $.Values.crds.keep }}
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   {{- end }}
 spec:
   {{- toYaml $crd.spec | nindent 2 }}

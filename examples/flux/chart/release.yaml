@@ -3,6 +3,9 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: kubecarp-system
+  annotations:
+    # Helm cannot uninstall the chart from a namespace that is being deleted.
+    kustomize.toolkit.fluxcd.io/prune: disabled
   labels:
     # The pods on the nodes use the host's network.
     pod-security.kubernetes.io/enforce: privileged

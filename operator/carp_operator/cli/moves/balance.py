@@ -34,7 +34,7 @@ Compatible mode. Groups with the same `syncGroup` move together, if that improve
 A group with `preferredNodes` returns to the most preferred nodes that can serve it, and is balanced
 only among those. It returns even if it has `preemption`, which a handover suspends.
 
-Without arguments, any group can move, also one that has the address of the API. If you name groups
+Without arguments, any group can move except one that has the address of the API. If you name groups
 or CarpPools, only those move, together with their sync groups.
 
 {GROUP_HELP}
@@ -45,6 +45,7 @@ examples:
   kubectl carp balance
   kubectl carp balance carppool/lan
 """
+_ONLY_BY_NAME = "the address of the API moves only if you name its group"
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,11 +137,7 @@ def plan_moves(groups: Iterable[GroupSnapshot], only: Collection[str] | None = N
     with the largest gain, until no step has any. A return to a preferred node needs no gain.
     """
     groups = sorted(groups, key=lambda group: group.name)
-    units = {
-        unit[0].name: unit
-        for unit in _units(groups)
-        if only is None or any(group.name in only for group in unit)
-    }
+    units = {unit[0].name: unit for unit in _units(groups) if _may_move(unit, only)}
     masters = {name: unit[0].master for name, unit in units.items()}
     load = Counter(group.master for group in groups)
     targets = {name: destinations(unit) for name, unit in units.items()}
@@ -158,6 +155,13 @@ def plan_moves(groups: Iterable[GroupSnapshot], only: Collection[str] | None = N
     ]
 
 
+def _may_move(unit: Sequence[GroupSnapshot], only: Collection[str] | None) -> bool:
+    """The API's address moves only on request, because that ends all watches in the cluster."""
+    if only is None:
+        return not any(group.has_api_address for group in unit)
+    return any(group.name in only for group in unit)
+
+
 def _why_nothing_moves(groups: Iterable[GroupSnapshot], only: Collection[str] | None) -> list[str]:
     """Explain why nothing moves: the groups are balanced, or some of them cannot move."""
     groups = sorted((group for group in groups if group.master), key=lambda group: group.name)
@@ -168,7 +172,9 @@ def _why_nothing_moves(groups: Iterable[GroupSnapshot], only: Collection[str] | 
     stuck: defaultdict[str, list[str]] = defaultdict(list)
     for group in groups:
         if targets := _desirable_nodes(group, load):
-            stuck[_why_stuck(group, targets)].append(group.name)
+            may_move = _may_move([group], only)
+            why = _why_stuck(group, targets) if may_move else _ONLY_BY_NAME
+            stuck[why].append(group.name)
     if not stuck:
         return ["the groups are balanced"]
     reasons = [f"{listed(names)}: {why}" for why, names in stuck.items()]

@@ -72,7 +72,7 @@ def decide(
     often each node ranks first or second in a group, so that the masters can be distributed evenly.
     """
     if world.cilium_replaces_kube_proxy:
-        group = with_waiting(group, world.control_plane.published)
+        group = with_waiting(group, world.control_plane.addresses)
     actual = world.entries(group)
     stored = {node: entry["advskew"] for node, entry in actual.items() if "advskew" in entry}
     current_ranks = _known_ranks(stored, actual, before)

@@ -266,6 +266,13 @@ def test_balance_moves_groups_until_no_node_has_two_more_than_another() -> None:
     assert run(api, "balance") == (0, "the groups are balanced\n", "")
 
 
+def test_balance_moves_the_address_of_the_api_only_if_it_is_named():
+    checked = {"annotations": {"kubecarp.io/api-address-checked": "true"}}
+    api = FakeApi(group("api", *members("node-a"), metadata=checked), *fixed_groups(2))
+    assert "api: the address of the API moves only if you name its group\n" in run(api, "balance", "--dry-run")[1]
+    assert run(api, "balance", "--dry-run", "api")[1].splitlines()[1].split()[::2] == ["api", "node-a"]
+
+
 def test_moves_can_be_planned_from_an_iterator() -> None:
     groups = (read_group_snapshot(group(f"g{number}", *members("node-a"))) for number in range(3))
     assert len(plan_moves(groups)) == 2

@@ -5,9 +5,11 @@ import base64
 import pytest
 
 from carp_operator.controller.cache import Kind
+from carp_operator.controller.watch import refresh_api_servers
 from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 from unit.operator.cli.protected_cluster import CILIUM, ON
+from unit.operator.controller.test_control_plane_address import ADDRESS, Api
 
 GATEWAY = "10.77.0.254"
 SHARED_KEY = {"authentication": {"secretRef": {"name": "router"}}}
@@ -128,6 +130,14 @@ def test_the_address_of_the_api_waits_with_its_sync_group(cluster):
     report(cluster, "detour", *[CILIUM] * 3)
     cluster.apply_group("api", annotations={"kubecarp.io/api-address-checked": "true"}, syncGroup="front")
     assert timing(cluster, "api") == WAITS
+
+
+async def test_a_group_stops_waiting_when_its_address_is_found_in_the_certificate_of_the_api(cluster):
+    report(cluster, "detour", *[CILIUM] * 3)
+    cluster.apply_group("api", ADDRESS)
+    assert timing(cluster, "api") == WAITS
+    await refresh_api_servers(Api(certified_hosts=(ADDRESS,)), cluster.cache)
+    assert timing(cluster, "api") == QUICK
 
 
 def test_groups_keep_waiting_while_no_detour_runs(cluster):
