@@ -36,7 +36,7 @@ COPY --from=build /opt/kubecarp /opt/kubecarp
 COPY --from=build /ours /opt/kubecarp
 LABEL org.opencontainers.image.title="kubecarp" \
       org.opencontainers.image.description="Virtual IP addresses that survive the death of their host" \
-      org.opencontainers.image.version="0.11.0" \
+      org.opencontainers.image.version="0.12.0" \
       org.opencontainers.image.licenses="Apache-2.0"
 ENV PATH=/opt/kubecarp/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
 # These settings of malloc save memory. Python's threads never run at the same time, so they share one arena, which saves 0.9 MB in the sidecar.

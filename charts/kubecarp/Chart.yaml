@@ -2,8 +2,8 @@ apiVersion: v2
 name: kubecarp
 description: Virtual IP addresses that survive the death of their node, elected by the nodes themselves with CARP
 type: application
-version: 0.11.0
-appVersion: 0.11.0
+version: 0.12.0
+appVersion: 0.12.0
 kubeVersion: ">=1.31.0-0"
 keywords: [carp, failover, high-availability, keepalived, load-balancer, virtual-ip, vrrp]
 annotations:
@@ -13,7 +13,7 @@ annotations:
   artifacthub.io/operatorCapabilities: Seamless Upgrades
   artifacthub.io/images: |
     - name: kubecarp
-      image: kubecarp:0.11.0
+      image: kubecarp:0.12.0
       platforms: [linux/amd64, linux/arm64]
   artifacthub.io/crds: |
     - kind: CarpGroup

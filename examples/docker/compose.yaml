@@ -1,6 +1,6 @@
 services:
   kubecarp:
-    image: kubecarp:0.11.0
+    image: kubecarp:0.12.0
     build: ../..
     network_mode: host                  # the addresses belong to the host
     init: false                         # process 1 is the guardian, which starts the sidecar, passes signals on and collects orphans

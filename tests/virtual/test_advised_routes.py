@@ -1,4 +1,4 @@
-"""A route switches the waking of clients off by default, so the manual and the status say so."""
+"""Only a route with ``via`` switches the waking of clients off by default, and the status says so."""
 
 import tomllib
 
@@ -26,5 +26,5 @@ def test_the_recipe_with_a_route_keeps_waking_clients(world):
 
 @pytest.mark.parametrize("fields, count", [({}, 1), ({"reset_after": "Never"}, 0), ({"reset_after": "3s"}, 0)])
 def test_the_status_says_if_a_default_leaves_waiting_clients_alone(world, fields, count):
-    a, _ = start(world, routes=["192.0.2.48/29"], **fields)
+    a, _ = start(world, routes=["192.0.2.48/29 via 10.77.0.254"], **fields)
     assert ["of web are not woken" in line for line in missing_client_lists(a.status())] == [True] * count

@@ -2,7 +2,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
-  - kubecarp-0.11.0.yaml
+  - kubecarp-0.12.0.yaml
 images:
   - name: kubecarp
     newName: registry.example.com/kubecarp

@@ -13,7 +13,7 @@ from carp_protocol.settings.host_port import parse_host_port
 CONFIG_FOLDER = "/etc/kubecarp"
 MANIFEST_FOLDER = "/etc/kubernetes/manifests"
 POD_FILE = "kubecarp.yaml"
-DEFAULT_IMAGE = "kubecarp:0.11.0"
+DEFAULT_IMAGE = "kubecarp:0.12.0"
 """The image of this release. `make pages` writes its name and version."""
 
 # These three differ from those of the chart's agent pods, which may run on the same nodes.

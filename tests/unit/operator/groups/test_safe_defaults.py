@@ -1,6 +1,7 @@
 """A group that sets nothing but its addresses disturbs no router, loses no key and resets no connection."""
 
 import base64
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,7 +10,6 @@ from carp_operator.controller.watch import refresh_api_servers
 from lab.fakes.prebuilt import prebuilt
 from lab.fakes.service_world import ServiceWorld
 from unit.operator.cli.protected_cluster import CILIUM, ON
-from unit.operator.controller.test_control_plane_address import ADDRESS, Api
 
 GATEWAY = "10.77.0.254"
 SHARED_KEY = {"authentication": {"secretRef": {"name": "router"}}}
@@ -134,9 +134,9 @@ def test_the_address_of_the_api_waits_with_its_sync_group(cluster):
 
 async def test_a_group_stops_waiting_when_its_address_is_found_in_the_certificate_of_the_api(cluster):
     report(cluster, "detour", *[CILIUM] * 3)
-    cluster.apply_group("api", ADDRESS)
+    cluster.apply_group("api", "10.77.0.200")
     assert timing(cluster, "api") == WAITS
-    await refresh_api_servers(Api(certified_hosts=(ADDRESS,)), cluster.cache)
+    await refresh_api_servers(Mock(get=lambda _: {}, certified_hosts=("10.77.0.200",)), cluster.cache)
     assert timing(cluster, "api") == QUICK
 
 

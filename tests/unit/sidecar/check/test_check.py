@@ -43,7 +43,8 @@ def config(tmp_path):
     "settings, is_said",
     [
         ("", False),
-        ('routes = ["192.0.2.48/29"]', True),
+        ('routes = ["192.0.2.48/29"]', False),
+        ('routes = ["default via 192.0.2.1"]', True),
         ('sync_group = "both"', True),
         ('sync_group = "both"\nreset_after = "Never"', False),
     ],
