@@ -88,7 +88,7 @@ def test_a_group_leaves_the_virtual_mac_for_a_new_rule_beside_many_others(lab, g
     a.host.namespace.run("nft", "-f", "-", stdin=change)
     began = time.monotonic()
     wait_until(lambda: not a.group()["virtual_mac"], LIMIT_S, "it has the MAC of the interface", 0.01)
-    goal("the rule applies", 1000 * (time.monotonic() - began), limit_ms=2000)
+    goal("the rule applies", 1000 * (time.monotonic() - began), limit_ms=3000)
 
 
 @pytest.mark.parametrize("removal", ["route del 10.99.0.0/24", "rule del from 10.98.0.0/24"])

@@ -4,6 +4,7 @@ import contextlib
 import select
 import socket
 import threading
+import time
 
 import pytest
 
@@ -155,6 +156,21 @@ def test_a_client_that_keeps_its_port_reaches_the_new_container(lab, is_forgotte
             runtime.change("-A", 3)
             runtime.change("-A", 2, port=514)  # Another container gets the old address.
             wait_until(is_answered, WAIT_S, "the new container answers")
+
+
+def test_other_transactions_do_not_keep_a_client_from_a_new_container(lab):
+    runtime = Runtime(lab)
+    Sidecar(lab, lab["a"], [group(**STEADY)]).start().wait_state("MASTER")
+    with client_of(lab.client, VIP4) as client, echo_server(lab["container2"]):
+
+        def is_answered():
+            lab["a"].namespace.run("nft", "add table ip busy; delete table ip busy")
+            return reply_source(client, VIP4, timeout_s=0.05) == VIP4
+
+        time.sleep(1)  # The sidecar has seen the rules without the port.
+        assert not is_answered()
+        runtime.change("-A", 2)
+        wait_until(is_answered, WAIT_S, "the container answers", 0.01)
 
 
 OTHER_CHANGES = {

@@ -31,6 +31,8 @@ _log = logging.getLogger(__name__)
 _RUNTIMES = re.compile(b"DOCKER|docker-bridges|NETAVARK|netavark|CNI-DN-|cni_hostport")
 """Parts of the names of the chains and tables in which Docker, Podman and CNI publish ports."""
 _DNAT_TARGET = nft.text(1, "DNAT")  # NFTA_TARGET_NAME
+_NAT = nft.text(nft.EXPR_NAME, "nat")
+"""An expression of nftables. The name of iptables' table has the same bytes."""
 _MAX_REMOVED = 1024
 _QUIET_S = 0.5
 
@@ -43,9 +45,9 @@ A rule contains the packed address and port of its container, so we need not dec
 
 def publishes_port(rule: bytes) -> bool:
     """Return whether an nftables rule is a DNAT rule of a container runtime."""
-    return _RUNTIMES.search(rule) is not None and (
-        _DNAT_TARGET in rule or any(name == "nat" for name, _ in decode.expressions(rule))
-    )
+    if _NAT not in rule or not _RUNTIMES.search(rule):
+        return False
+    return _DNAT_TARGET in rule or any(name == "nat" for name, _ in decode.expressions(rule))
 
 
 class StaleUdpFlows:
@@ -54,6 +56,7 @@ class StaleUdpFlows:
     def __init__(self, addresses: Callable[[], Collection[bytes]]) -> None:
         self._addresses = addresses
         self._ports: PublishedPorts | None = None
+        self._changed_at = 0.0
         self._removed: deque[bytes] = deque(maxlen=_MAX_REMOVED)
         """The rules that have disappeared since the last pass."""
         self._has_new_rule = False
@@ -73,7 +76,12 @@ class StaleUdpFlows:
         self._ports = ports
         self._removed += (former[key] for key in former.keys() - ports.keys())
         self._has_new_rule |= not ports.keys() <= former.keys()
-        if self._has_new_rule:
+        now = asyncio.get_running_loop().time()
+        if ports.keys() != former.keys():
+            self._changed_at = now
+        if self._has_new_rule and now - self._changed_at >= _QUIET_S:
+            self._start(ports)  # Other rules may never come to rest.
+        elif self._has_new_rule:
             self._wait_for_quiet(ports)
 
     def _wait_for_quiet(self, ports: PublishedPorts) -> None:
@@ -84,6 +92,7 @@ class StaleUdpFlows:
         if self._pass and not self._pass.done():
             self._wait_for_quiet(ports)
             return
+        self.note_change()
         if addresses := self._addresses():
             delete = partial(_delete, addresses, ports.values(), list(self._removed))
             self._pass = self._thread.submit(in_slices, asyncio.get_running_loop(), delete)
