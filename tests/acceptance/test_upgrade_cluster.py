@@ -19,6 +19,7 @@ from lab.released import LAST_RELEASE, unpack
 from lab.traffic.connections import OpenConnections
 from lab.traffic.prober import Prober
 from lab.traffic.web_server import ask, wait_served, wait_web_servers, web_server, web_service
+from lab.upgrades import replacing_pods
 
 pytestmark = [
     pytest.mark.needs("machines", "kubernetes", "kubelet", "helm4", "containerd", "buildah", "promtool"),
@@ -87,15 +88,6 @@ def daemonset(cluster):
     (found,) = cluster.api.list("apps/v1/DaemonSet", NAMESPACE)
     containers = found["spec"]["template"]["spec"]["containers"]
     return found["metadata"]["uid"], [port for container in containers for port in container.get("ports", ())]
-
-
-@contextlib.contextmanager
-def replacing_pods(cluster):
-    """After the body, wait until every node has a new pod that is ready."""
-    pods = {name: cluster.node_pod(name)["metadata"]["uid"] for name in cluster.nodes}
-    yield
-    for name, uid in pods.items():
-        cluster.wait_node_pod(name, other_than=uid)
 
 
 @contextlib.contextmanager

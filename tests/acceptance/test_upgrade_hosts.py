@@ -19,6 +19,7 @@ from lab.hosts.network import Lab
 from lab.hosts.sidecar import PROGRAM, PROGRAM_TIMEOUT_S, VIP4, Sidecar, wait_single_master
 from lab.released import LAST_RELEASE, RELEASES, unpack
 from lab.traffic.prober import Prober
+from lab.upgrades import wait_settled
 
 pytestmark = [pytest.mark.needs("netns", "nft"), pytest.mark.timeout(600)]
 
@@ -90,22 +91,6 @@ class Installation(Sidecar):
             (group["vhid"], group["virtual_mac"], [ip_interface(entry["address"]).ip for entry in group["addresses"]])
             for group in self.status()["groups"]
         ]
-
-
-def wait_settled(members):
-    """Until each group has had one master for a while, and all members are healthy."""
-
-    def is_ready(group):
-        is_healthy = all(check["passing"] for check in group["health_checks"]) and not group["demotion"]["reasons"]
-        return is_healthy and group["master"] and group["since_s"] > 2
-
-    wait_until(
-        lambda: all(is_ready(group) for member in members for group in member.status()["groups"]),
-        60,
-        "all groups have settled",
-    )
-    for group in members[0].status()["groups"]:
-        wait_single_master(members, group["name"])
 
 
 def connect(lab, groups):

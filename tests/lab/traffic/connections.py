@@ -36,9 +36,9 @@ def _receive(connection):
     return answer
 
 
-def _request(connection, address, path="/open"):
+def _request(connection, address, path="/open", port=80):
     """Returns the first answer, which is the name of the node."""
-    connection.connect((address, 80))
+    connection.connect((address, port))
     connection.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
     return _receive(connection).rstrip(b"\0").decode()
 
@@ -154,9 +154,9 @@ class NewConnections(Repeating):
 
     _kind = socket.SOCK_STREAM
 
-    def __init__(self, namespace, address, source=""):
+    def __init__(self, namespace, address, source="", port=80):
         self.calls = []
-        self._namespace, self._address, self._source = namespace, address, source
+        self._namespace, self._address, self._source, self._port = namespace, address, source, port
         self._pool = ThreadPoolExecutor(round(2 * TIMEOUT_S / EVERY_S))
         self._begun = []
 
@@ -168,7 +168,7 @@ class NewConnections(Repeating):
             connection.bind((self._source, 0))
             began, answer = time.monotonic(), None
             with contextlib.suppress(OSError):
-                answer = _request(connection, self._address)
+                answer = _request(connection, self._address, port=self._port)
             return Call(began, time.monotonic() - began, answer)
 
     def _close(self):
