@@ -180,6 +180,11 @@ OTHER_CHANGES = {
         "rule=$(iptables-nft -t nat -S DOCKER | tail -1); iptables-nft -t nat -F DOCKER;"
         "iptables-nft -t nat -A OUTPUT -j DOCKER; sleep 1; iptables-nft -t nat $rule"
     ),
+    "a reload that restores another port first": (
+        "rule=$(iptables-nft -t nat -S DOCKER | tail -1); iptables-nft -t nat -F DOCKER;"
+        "iptables-nft -t nat -A DOCKER -p udp --dport 514 -j DNAT --to-destination 172.17.0.3:514;"
+        "for n in $(seq 20); do iptables-nft -A FORWARD; sleep 0.05; done; iptables-nft -t nat $rule"
+    ),
     "a saved rule set": 'echo "flush ruleset; $(nft list ruleset)" | nft -f -; sleep 1',
     "a filter rule": "iptables-nft -N DOCKER-USER; iptables-nft -A DOCKER-USER -d 172.17.0.2 -p tcp -j DROP",
 }

@@ -35,6 +35,8 @@ _NAT = nft.text(nft.EXPR_NAME, "nat")
 """An expression of nftables. The name of iptables' table has the same bytes."""
 _MAX_REMOVED = 1024
 _QUIET_S = 0.5
+_BUSY_S = 5.0
+"""How long the published ports have to stay the same while other rules keep changing."""
 
 PublishedPorts = Mapping[tuple[nft.Table, bytes], bytes]
 """The DNAT rules of container runtimes, by table and handle.
@@ -79,8 +81,8 @@ class StaleUdpFlows:
         now = asyncio.get_running_loop().time()
         if ports.keys() != former.keys():
             self._changed_at = now
-        if self._has_new_rule and now - self._changed_at >= _QUIET_S:
-            self._start(ports)  # Other rules may never come to rest.
+        if self._has_new_rule and now - self._changed_at >= _BUSY_S:
+            self._start(ports)
         elif self._has_new_rule:
             self._wait_for_quiet(ports)
 
