@@ -36,6 +36,7 @@ PAGE = "docs/tutorials/first-service.md"
 CREATE_SERVICE, REQUEST = code_blocks(PAGE, "4. Expose a Deployment")
 SHOW_MASTER, HAND_OVER = code_blocks(PAGE, "Watch the address move")
 (CLEAN_UP,) = code_blocks(PAGE, "Clean up")
+README_INSTALL = code_blocks("README.md", "Install it in Kubernetes")[0]
 README_SERVICE = code_blocks("README.md", "A Service in a cluster")[-1]
 README_GROUP, README_OUTPUT = code_blocks("README.md", "An address for the nodes")
 (SPREAD,) = code_blocks("docs/how-to/spread.md", "Switch it on")
@@ -123,13 +124,6 @@ def test_the_tutorial_serves_a_page_before_and_after_a_handover(kubecarp, paste)
     paste(CLEAN_UP)
 
 
-def test_the_readme_gives_a_service_an_address(kubecarp, paste):
-    paste(CREATE_POOL + README_SERVICE)  # tests/cluster/test_values.py gets the pool from the values.
-    (address,) = assigned(kubecarp.api)
-    assert address.startswith("10.77.0.1")
-    assert "200 OK" in paste(f"kubectl wait deployment/web --for=condition=Available --timeout=3m\n{REQUEST}")
-
-
 def test_with_spread_the_death_of_the_master_ends_no_connection_to_a_living_pod(kubecarp, paste):
     paste(CREATE_POOL + CREATE_SERVICE)
     (address,) = assigned(kubecarp.api)
@@ -187,3 +181,12 @@ def test_the_tutorial_for_a_group(kubecarp):
     step(SHARE)
     assert [kubecarp.holders(address) for address in ("10.77.0.50", "10.77.0.51")] == [["node-1"], ["node-2"]]
     step(DELETE_GROUPS)
+
+
+def test_the_readme_installs_the_chart_and_gives_a_service_an_address(kubecarp, paste):
+    paste("helm uninstall kubecarp --namespace kubecarp-system --wait; kubectl delete namespace kubecarp-system")
+    paste(README_INSTALL + README_SERVICE)
+    (address,) = assigned(kubecarp.api)
+    assert address.startswith("10.77.0.1")
+    assert "200 OK" in paste(f"kubectl wait deployment/web --for=condition=Available --timeout=3m\n{REQUEST}")
+    wait_until(lambda: "all is well" in paste("kubectl carp status || true"), CHANGE_S, "the status is good", 1)
