@@ -3,7 +3,7 @@
 import contextlib
 import re
 
-from lab.documentation import ROOT, code_blocks
+from lab.documentation import ROOT
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import wait_single_master
 
@@ -11,8 +11,11 @@ from lab.hosts.sidecar import wait_single_master
 def upgrade_commands():
     """Return the command lines of the newest release's upgrade steps, by the heading of their step."""
     steps = (ROOT / "CHANGELOG.md").read_text().partition("\n### Upgrade steps\n")[2].partition("\n### ")[0]
-    headings = re.findall(r"^#### (.+)", steps, re.MULTILINE)
-    return {heading: "".join(code_blocks("CHANGELOG.md", heading)).splitlines() for heading in headings}
+    _, *parts = re.split(r"^#### (.+)\n", steps, flags=re.MULTILINE)
+    return {
+        heading: "".join(text.split("```\n")[1::2]).splitlines()
+        for heading, text in zip(parts[::2], parts[1::2], strict=True)
+    }
 
 
 def wait_settled(members):

@@ -78,9 +78,11 @@ def test_an_address_that_a_reload_adds_and_the_kernel_refuses_is_noticed(lab: La
     lab["a"].namespace.run("sysctl", "-qw", "net.ipv6.conf.default.disable_ipv6=1")
     first, second = start_cluster(lab, **STEADY)
     first.configure([group(addresses=[VIP4, VIP6], **STEADY)])
+    second.freeze()  # The sysctl alone demotes the master, so the backup could be quicker than the kernel's answer.
     first.request("reload")
-    second.wait_state("MASTER")
     first.wait_logged(f"the kernel refused {VIP6}")
+    second.thaw()
+    second.wait_state("MASTER")
     wait_until(lambda: not first.host.held_addresses(), 30, "the former master has no address")
 
 

@@ -158,7 +158,9 @@ def test_a_backup_outside_the_subnet_says_that_it_cannot_tell(world, servers):
     assert "198.51.100.7" not in servers.asked
 
 
-@pytest.mark.parametrize("fields", [{"sync_group": "gateway"}, {"routes": ["10.9.0.0/24"]}, {"host_ports": "Closed"}])
+@pytest.mark.parametrize(
+    "fields", [{"sync_group": "gateway"}, {"routes": ["10.9.0.0/24 via 10.77.0.254"]}, {"host_ports": "Closed"}]
+)
 def test_an_address_that_may_not_be_meant_to_answer_is_not_asked_by_default(world, servers, fields):
     world.start_group(2, health_checks=[CHECK], **fields)
     world.run(25)
