@@ -225,8 +225,17 @@ def _loss(world: World, members: Sequence[Member], strike: Strike) -> list[Step]
 
 def _one_way(world: World, members: Sequence[Member], strike: Strike) -> list[Step]:
     (member,) = members
-    (world.lab.mute if strike.strength < 0.5 else world.lab.deafen)(member.host)
-    return [(1.0, lambda: world.lab.mend(member.host))]
+    if strike.strength < 0.5:
+        world.lab.mute(member.host)
+        world.watch.muted.add(member.host.name)
+    else:
+        world.lab.deafen(member.host)
+
+    def mend() -> None:
+        world.watch.muted.discard(member.host.name)
+        world.lab.mend(member.host)
+
+    return [(1.0, mend)]
 
 
 def _partition(world: World, members: Sequence[Member], _: Strike) -> list[Step]:

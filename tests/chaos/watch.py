@@ -42,6 +42,8 @@ class Watch:
         }
         self.arp_frames: dict[str, list[float]] = {host.name: [] for host in hosts}
         """When each host sent an ARP frame that was no answer to these probes."""
+        self.muted: set[str] = set()
+        """The hosts whose frames are lost before the switch, which therefore cannot count them."""
         self._own_mac = bytes.fromhex(port.mac.replace(":", ""))
         self._ears: dict[socket.socket, str] = {}
         self._old: list[socket.socket] = []
@@ -122,7 +124,7 @@ class Watch:
             while True:
                 frame, said, _, _ = ear.recvmsg(256, 64)
                 at_s = kernel_time_s(said)
-                if frame[12:14] == b"\x08\x06" and frame[:6] != self._own_mac:
+                if frame[12:14] == b"\x08\x06" and frame[:6] != self._own_mac and host not in self.muted:
                     self.arp_frames[host].append(at_s)
                 for address, one in self._asked.items():
                     if (claim := one.claim(frame)) and claim[0] == "answer":
