@@ -11,7 +11,7 @@ from lab.hosts.sidecar import wait_single_master
 def upgrade_commands():
     """Return the command lines of the newest release's upgrade steps, by the heading of their step."""
     steps = (ROOT / "CHANGELOG.md").read_text().partition("\n### Upgrade steps\n")[2].partition("\n### ")[0]
-    _, *parts = re.split(r"^#### (.+)\n", steps, flags=re.MULTILINE)
+    _, *parts = re.split(r"^##### (.+)\n", steps, flags=re.MULTILINE)
     return {
         heading: "".join(text.split("```\n")[1::2]).splitlines()
         for heading, text in zip(parts[::2], parts[1::2], strict=True)
