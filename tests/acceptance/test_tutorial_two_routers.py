@@ -72,6 +72,7 @@ class Pair:
 
         def is_green():
             outputs = [self.status(host).splitlines() for host in (self.master, self.backup)]
+            print(*outputs, sep="\n")  # A test that fails shows what the routers have said.
             return all(lines[3:] == ["0"] for lines in outputs) and "unknown" not in "".join(outputs[0])
 
         wait_until(is_green, CHANGE_S, "both routers pass their check", 1)
