@@ -101,6 +101,16 @@ def test_a_gateway_that_returns_adapts_conntrack_and_holds_for_a_second(world, r
     assert world.until(lambda: resets(a)) == pytest.approx(1, abs=0.1)
 
 
+def test_a_server_that_returns_holds_for_a_second_in_which_the_interim_master_asks_for_its_packets(world):
+    a, b = start(world)
+    a.unplug()
+    world.run(1)
+    assert b.has(VIP4)
+    a.heal()
+    world.until(lambda: a.has(VIP4))
+    assert world.until(lambda: resets(a)) == pytest.approx(1, abs=0.1)
+
+
 def test_a_gateway_does_not_hold_after_a_handover(world, resumed):
     a, b = start_gateways(world)
     a.request("handover")

@@ -69,6 +69,14 @@ def test_a_server_that_died_after_a_hook_is_not_remembered_as_slow(world, pair):
     assert dict(world.client()._periods(began))["b"] < 2 + 2.1
 
 
+def test_a_server_that_has_restarted_quickly_is_not_remembered_as_slow(world, pair):
+    assert hand_over(world, pair, 0.01, {"a": 0, "b": 1.5}) == "b"
+    assert hand_over(world, pair[::-1], 0.01, {"a": 0, "b": 0}) == "a"
+    began = world.now
+    assert hand_over(world, pair, 0.01, {"a": 0, "b": math.inf}) == "ba"
+    assert dict(world.client()._periods(began))["b"] < 2 + 2.1
+
+
 def test_the_hook_of_another_group_hides_no_failure(world):
     for host, advskews in zip(world.add_hosts(2), [(0, 50), (50, 0)], strict=True):
         other = group("other", 2, advskew=advskews[1], addresses=["10.77.0.102"], hook=["/hook"])

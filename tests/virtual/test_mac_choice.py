@@ -1,7 +1,11 @@
 """Which MAC ``Auto`` chooses, and the reason that the status gives."""
 
+from ipaddress import ip_address
+
 import pytest
 
+from carp_sidecar.virtual_mac import servers
+from carp_sidecar.virtual_mac.udp_servers import UdpServer
 from lab.hosts.sidecar import VIP4, group
 from virtual.observe import advertise_vrrp, logged, warns
 
@@ -24,6 +28,14 @@ def test_a_new_group_listens_for_routers_before_it_uses_the_virtual_mac(world):
     assert world.until(lambda: a.daemon.group_names() and a.state != "INIT") == pytest.approx(1.5, abs=0.05)
     world.run(1)
     assert (macs(world), a.group()["warnings"], logged(a, "answers from")) == ([VIRTUAL_MAC] * 2, [], [])
+
+
+def test_a_udp_server_on_all_addresses_keeps_the_group_on_the_mac_of_the_interface(world, monkeypatch):
+    monkeypatch.setattr(servers, "_read_udp_servers", lambda: [UdpServer(address=ip_address(0), port=1194)])
+    a, _ = start_together(world)
+    world.run(5)
+    assert (world.masters(), macs(world)) == ("a", [None, None])
+    assert logged(a, "the server at UDP port 1194")
 
 
 def test_a_new_group_asks_for_its_address_only_while_it_has_a_carrier(world, monkeypatch):

@@ -78,6 +78,18 @@ def test_another_rival_or_a_dead_time_of_silence_begins_a_new_overlap():
     assert (master.engine.rival.source, master.engine.rival.seen_at) == (address_of(3), master.now)
 
 
+def test_a_holding_master_that_wins_at_first_and_then_loses_tells_the_winner_that_it_has_held():
+    _, master, rival = cluster(0, 50, 100)
+    master.advance(4.5)
+    hear_master(master, rival, RACE_S, BETTER, demotion=1)
+    assert reports(master) == [SplitBrain(address_of(rival.number), won=True)]
+    master.packets()
+    hear_master(master, rival, RACE_S, BETTER)
+    sent = [extension for _, extension in map(parse, master.packets())]
+    notices = [(one.peer_id, one.is_holding) for one in sent if one.kind is Kind.NOTICE]
+    assert (master.state(), notices) == (State.BACKUP, [(rival.number, True)])
+
+
 def test_the_notice_of_the_loser_ends_the_overlap_and_is_reported():
     loser, _, winner = master_for(5)
     winner.now = loser.now

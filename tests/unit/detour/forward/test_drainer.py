@@ -57,7 +57,8 @@ class RingNode(Node):
     def tick(self, times=1):
         for _ in range(times):
             self.run(1)
-            self.part.tick()
+            if not self.part.is_idle:  # The loop of the detour skips an idle part.
+                self.part.tick()
             self.run()
 
     def claims(self, size=4):

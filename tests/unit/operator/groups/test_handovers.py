@@ -185,6 +185,20 @@ def test_a_forced_handover_reaches_the_master(cluster):
     assert [handover["force"] for handover in passed_on(cluster).values()] == [True]
 
 
+@pytest.mark.parametrize("dialect, is_replaced", [("Common", False), ("OpenBSD", True)])
+def test_a_small_demotion_changes_the_successor_of_a_compatible_group_only_with_openbsd(dialect, is_replaced):
+    """OpenBSD compares the demotions first, and the other systems add them to the advskew."""
+    cluster = Cluster()
+    cluster.apply_group("web", authentication={"mode": "Compatible", "dialect": dialect})
+    cluster.settle()
+    demoted = cluster.status("web")["successor"]
+    cluster.agents[demoted].seen["web"] = {"demotion": {"total": 1}}
+    cluster.agents[demoted].follow()
+    cluster.agents[demoted].report()
+    cluster.reconcile()
+    assert (cluster.status("web")["successor"] != demoted) is is_replaced
+
+
 def test_the_successor_is_a_member_that_can_serve(cluster):
     failing = cluster.status("web")["successor"]
     (demoted,) = set(NODES) - {failing, cluster.status("web")["master"]["node"]}

@@ -226,6 +226,15 @@ def test_a_report_about_a_group_does_not_make_it_read_the_prefixes_of_all_nodes_
     assert world.cache.world.carp_nodes["b"].groups["dns"].transitions == 2
 
 
+def test_a_group_has_the_prefix_of_the_interface_that_its_pattern_selects(world):
+    for number, agent in enumerate(world.agents.values(), 1):
+        agent.interfaces.append({"name": "dmz0", "state": "Up", "addresses": [f"{B}{number}/64"]})
+    advertise(world, A)
+    world.apply_group("dmz", "::54", interface={"pattern": "dmz.*"})
+    world.rest()
+    assert world.status("dmz")["addresses"] == [f"{B}54"]
+
+
 def test_a_group_follows_the_nodes_that_still_work(world):
     advertise(world, B, deprecated=[A], to="a")
     for name in "bc":

@@ -205,6 +205,19 @@ async def test_the_master_wakes_no_client_while_its_kernel_still_passes_the_repl
 
 
 @on_virtual_clock
+async def test_a_master_that_has_lost_its_rules_wakes_the_clients_only_once():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    b.tickles.clear()
+    b.kernel.losses += 1
+    await asyncio.sleep(5)
+    assert b.woken == {V4, V6, POD}
+    b.tickles.clear()
+    await asyncio.sleep(5)
+    assert (b.woken, status(a, "state")) == (set(), ("Draining",))
+
+
+@on_virtual_clock
 async def test_the_connections_simply_continue_when_the_addresses_return():
     a, b = await draining_members()
     await hand_over(a, b)
