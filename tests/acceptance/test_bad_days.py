@@ -215,7 +215,7 @@ def a_clock_is_wrong_by_an_hour(site, targets):
     source = Path(bad_days.__file__).with_name("wrong_clock.c")
     for node in site.nodes.values():
         (node.disk / "etc/clock").mkdir(exist_ok=True)
-        subprocess.run(["cc", "-shared", "-fPIC", "-o", node.disk / "etc/clock/lib.so", source], check=True)
+        subprocess.run(["cc", "-std=c23", "-shared", "-fPIC", "-o", node.disk / "etc/clock/lib.so", source], check=True)
     change = {
         "env": [{"name": "LD_PRELOAD", "value": "/clock/lib.so"}],
         "volumeMounts": [{"name": "clock", "mountPath": "/clock"}],

@@ -1,6 +1,6 @@
 module kubecarp.test/gateway-api
 
-go 1.25.0
+go 1.27.0
 
 // Only the CRDs are used, so `go mod tidy` would remove this. `go mod download MODULE` updates go.sum.
 require (

@@ -1,6 +1,6 @@
 module kubecarp.test/kube-vip
 
-go 1.26.4
+go 1.27.0
 
 tool github.com/kube-vip/kube-vip
 
