@@ -1,12 +1,11 @@
 # syntax=docker/dockerfile:1
-# One image for the operator, the agent, the sidecar and kubectl-carp, on amd64 and arm64. It has Debian's Python and a virtual environment
+# One image for the operator, the agent, the sidecar and kubectl-carp, on amd64 and arm64. It has Python on Debian, and a virtual environment
 # whose packages were all checked against their hashes. The dependencies change seldom, so they have a layer of their own.
 
-FROM debian:trixie-slim AS build
+FROM python:3.15-slim-trixie AS build
 # For a mirror of PyPI: --build-arg PIP_INDEX_URL=https://...
 ARG PIP_INDEX_URL
 ARG PIP_CERT
-RUN apt-get update && apt-get install -y --no-install-recommends python3 python3-venv
 WORKDIR /src
 COPY requirements.lock pyproject.toml tools/closure.py ./
 RUN python3 closure.py --build >build.lock \
@@ -27,11 +26,17 @@ RUN /build/bin/pip wheel --no-cache-dir --no-build-isolation --no-deps --wheel-d
  && /build/bin/pip --python /opt/kubecarp/bin/python install --no-cache-dir --no-compile --no-index --no-deps --prefix /ours /wheels/*.whl \
  && /opt/kubecarp/bin/python -m compileall -q --invalidation-mode unchecked-hash -s /ours -p /opt/kubecarp /ours/lib
 
-FROM debian:trixie-slim
-RUN apt-get update \
- && apt-get install -y --no-install-recommends python3 \
- && apt-get clean \
- && rm -rf /var/lib/apt/lists/* /var/cache/debconf/*-old /var/cache/ldconfig/aux-cache /var/log/*
+# The base image has no bytecode either, and it has parts that only a build, a desktop or iconv needs.
+FROM python:3.15-slim-trixie AS system
+RUN cd /usr/local \
+ && rm -rf bin/pip* bin/idle* include /usr/lib/*/gconv /var/cache/debconf/*-old /var/cache/ldconfig/aux-cache /var/log/* \
+ && cd lib/python3.15 \
+ && rm -rf ensurepip idlelib lib-dynload/_test* pydoc_data site-packages/* tkinter turtledemo \
+ && python3 -m compileall -q -f -j 0 --invalidation-mode unchecked-hash "$PWD"
+
+# A copy of that system is one layer, so the nodes do not download what was removed.
+FROM scratch
+COPY --from=system / /
 COPY --from=build /opt/kubecarp /opt/kubecarp
 COPY --from=build /ours /opt/kubecarp
 LABEL org.opencontainers.image.title="kubecarp" \

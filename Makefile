@@ -105,7 +105,7 @@ acceptance: $(VENV)/.all programs cluster-programs ## run the long proofs: upgra
 			upgrades) $(PROVIDE) --all; $(RUN) acceptance --only '$(UPGRADE_FILES)' ;; \
 			traffic) $(PROVIDE) --all; $(RUN) acceptance --only '$(TRAFFIC_FILES)' ;; \
 			proofs) $(PROVIDE) --all; $(RUN) acceptance --only 'not ($(UPGRADE_FILES) or $(TRAFFIC_FILES))' ;; \
-			python) PYTHON=$(PY) .ci/with-python 3.14 check ;; \
+			python) PYTHON=$(PY) .ci/with-python 3.11 test ;; \
 			chaos) PYTHONPATH=sidecar:tests $(PY) -m chaos.run ;; \
 			sweep) PYTHONPATH=sidecar:tests $(PY) -m chaos.run --sweep ;; \
 			upstream) $(UPSTREAM) ;; \
@@ -133,7 +133,7 @@ kubernetes: $(VENV)/.all programs cluster-programs ## install or build Kubernete
 ## Package
 
 release: $(VENV)/.all ## write image, chart, manifest and packages to dist/ (root)
-	@tests/setup.sh programs buildah mmdebstrap rpmbuild
+	@tests/setup.sh programs buildah mmdebstrap strip rpmbuild
 	@PYTHONPATH=operator:sidecar $(PY) -m tools.release
 	@tests/setup.sh owner
 
@@ -232,7 +232,7 @@ programs:
 	@tests/setup.sh programs openssl ip unshare tc ping tcpdump nft ps mkfs.ext4 /usr/lib/systemd/systemd ucarp keepalived radvd conntrackd conntrack iptables /usr/lib/cni/portmap
 
 cluster-programs:
-	@tests/setup.sh programs prometheus lua5.1 buildah mmdebstrap rpmbuild catatonit containerd runc /usr/lib/cni/bridge iptables ipset
+	@tests/setup.sh programs prometheus lua5.1 buildah mmdebstrap strip rpmbuild catatonit containerd runc /usr/lib/cni/bridge iptables ipset
 
 $(VENV)/.base: requirements.lock tests/setup.sh
 	@tests/setup.sh base $(VENV)

@@ -33,6 +33,7 @@ package_of() {
         /usr/lib/systemd/*) echo systemd ;;
         cc) echo gcc libc6-dev linux-libc-dev ;;
         ip | tc) echo iproute2 ;;
+        strip) echo binutils ;;
         unshare) echo util-linux ;;
         ping) echo iputils-ping ;;
         nft) echo nftables ;;
@@ -78,7 +79,7 @@ ensure_programs() {
 
 # The first Python that is new enough and can import the given modules (default: what makes a virtual environment).
 find_python() {
-    for candidate in ${PYTHON:-} python3 python3.14 python3.13 python3.12 python3.11; do
+    for candidate in ${PYTHON:-} "python$(cat .python-version)" python3 python3.14 python3.13 python3.12 python3.11; do
         if "$candidate" -S -c "import sys, ${1:-venv, ensurepip}; sys.exit(sys.version_info < (3, 11))" 2>/dev/null; then
             echo "$candidate"
             return

@@ -25,11 +25,11 @@ from pathlib import Path
 from typing import IO, Any
 
 from carp_sidecar import __version__
-from tools.programs import cache_folder, locked, say
+from tools.base_images import base_images, stand_in_arguments
+from tools.programs import ProgramError, cache_folder, locked, say
 from tools.publishing import REPOSITORY
 
 ROOT = Path(__file__).resolve().parents[1]
-BASE = "docker.io/library/debian:trixie-slim"
 
 
 def full_name(repository: str, tag: str) -> str:
@@ -53,8 +53,7 @@ SOURCES = (
     "sidecar",
 )
 """Every file and folder that goes into the image."""
-SLIM = ["doc", "info", "locale", "man"]
-"""Folders of /usr/share that Debian's slim images leave empty."""
+BASE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 BUNDLES = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"]
 
 OCI = "application/vnd.oci.image"
@@ -261,10 +260,11 @@ def _remove_old_archives(kind: str) -> None:
 
 
 def _build_kubecarp(source: Path, name: str) -> None:
-    marker = cache_folder("buildah") / f"base-{_week()}"
-    if not marker.exists():
-        _make_base()
-        marker.touch()
+    for base in base_images((source / "Dockerfile").read_text()):
+        marker = cache_folder("buildah") / f"{base.rpartition('/')[2]}-{_week()}"
+        if not marker.exists():
+            _make_base(base)
+            marker.touch()
     with tempfile.TemporaryDirectory(prefix="certificates-", dir=cache_folder("")) as folder:
         options = [
             "--layers",
@@ -284,28 +284,22 @@ def _build_kubecarp(source: Path, name: str) -> None:
         _buildah("build", *options, str(source), limit_s=BUILD_LIMIT_S)
 
 
-def _make_base() -> None:
-    """Pull Debian's slim image, or else make a similar one with mmdebstrap."""
+def _make_base(image: str) -> None:
+    """Pull a base image, or else make a similar one with mmdebstrap."""
     try:
-        _buildah("pull", "--quiet", BASE, limit_s=PULL_LIMIT_S)
+        _buildah("pull", "--quiet", image, limit_s=PULL_LIMIT_S)
     except ImageError:
-        say(f"{BASE} cannot be pulled; mmdebstrap makes a similar image (half a minute)")
+        say(f"{image} cannot be pulled; mmdebstrap makes a similar image (half a minute)")
     else:
         return
     with tempfile.TemporaryDirectory(prefix="base-", dir=cache_folder("")) as folder:
         system = Path(folder) / "system.tar"
-        options = [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in SLIM]
-        # mmdebstrap copies these two files from the build machine.
-        options.append('--customize-hook=rm -f "$1/etc/hostname" "$1/etc/resolv.conf"')
-        _run(
-            "mmdebstrap",
-            "--quiet",
-            "--variant=minbase",
-            *options,
-            BASE.rpartition(":")[2].removesuffix("-slim"),
-            str(system),
-        )
-        commit_layer(BASE, system, "/", "--cmd", "bash")
+        try:
+            arguments = stand_in_arguments(image, Path(folder))
+        except ProgramError as error:
+            raise ImageError(str(error)) from error
+        _run("mmdebstrap", "--quiet", *arguments, str(system))
+        commit_layer(image, system, "/", "--cmd", "bash", "--env", f"PATH={BASE_PATH}")
 
 
 def commit_layer(image: str, source: Path, target: str, *configuration: str) -> None:

@@ -26,7 +26,7 @@ def _provide(version: str) -> str:
 def main() -> int:
     """Print the path, and return the exit code."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("version", help="for example 3.14")
+    parser.add_argument("version", help="for example 3.11")
     try:
         print(_provide(parser.parse_args().version))
     except (ProgramError, OSError, subprocess.TimeoutExpired) as error:

@@ -39,7 +39,8 @@ def bill_of_materials(root: Path, lock: str) -> Json:
             }
         },
         "components": sorted(
-            [*_debian(root), *_python(root, _hashes(lock))], key=lambda entry: str(entry["purl"])
+            [*_debian(root), _interpreter(root), *_python(root, _hashes(lock))],
+            key=lambda entry: str(entry["purl"]),
         ),
     }
 
@@ -66,6 +67,13 @@ def _debian(root: Path) -> Iterator[Json]:
                 version,
                 f"pkg:deb/{package}?arch={fields['Architecture']}&distro={distribution}",
             )
+
+
+def _interpreter(root: Path) -> Json:
+    """Return the component for Python itself, which neither dpkg nor pip has installed."""
+    settings = (root / "opt/kubecarp/pyvenv.cfg").read_text()
+    (version,) = re.findall(r"^version = (\S+)$", settings, re.MULTILINE)
+    return _component("platform", "python", version, f"pkg:generic/python@{version}")
 
 
 def _python(root: Path, hashes: dict[str, list[str]]) -> Iterator[Json]:

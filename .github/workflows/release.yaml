@@ -27,8 +27,11 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - name: Check that tag, version, changelog and owner agree
         run: PYTHONPATH=sidecar python3 -m tools.publishing "$GITHUB_REF_NAME" "$GITHUB_REPOSITORY_OWNER"
+      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+        with:
+          python-version-file: .python-version
       - name: Build the files
-        run: sudo make release
+        run: sudo env PATH="$PATH" make release
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: ${{ matrix.architecture }}

@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.needs("machines", "buildah", "mmdebstrap"), pytest.mar
 
 LIMIT_MB = 75
 """Compressed, as a node downloads it."""
-PACKAGES = Path("opt/kubecarp/lib/python3.13/site-packages")
+PACKAGES = Path("opt/kubecarp/lib/python3.15/site-packages")
 SCRIPTS = sorted(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"])
 
 IMPORT_ALL = """
@@ -118,6 +118,7 @@ def test_the_bill_of_materials_names_every_package_with_its_version_and_the_hash
     for name, version in python.items():
         references = parts[f"pkg:pypi/{name}@{version}"].get("externalReferences", [])
         assert [len(one["hashes"]) > 0 for one in references] == ([] if name == "kubecarp" else [True]), name
+    assert f"pkg:generic/python@{image.run('python', '--version').stdout.split()[1]}" in parts
     done = image.run("dpkg-query", "--show", "--showformat=${Package} ${Version} ${Architecture}\\n", user=0)
     debian = {tuple(line.split()) for line in done.stdout.splitlines()}
     assert len(debian) > 50
@@ -167,13 +168,20 @@ def test_all_code_is_compiled_and_no_start_looks_at_the_source(image: ImageRoot)
     sources = list((image.folder / PACKAGES).rglob("*.py"))
     assert len(sources) > 500
     for path in sources:
-        compiled = path.parent / "__pycache__" / f"{path.stem}.cpython-313.pyc"
+        compiled = path.parent / "__pycache__" / f"{path.stem}.cpython-315.pyc"
         assert compiled.read_bytes()[4:8] == b"\x01\x00\x00\x00", f"{path}: not found by its hash, unchecked (PEP 552)"
+
+
+def test_the_standard_library_is_compiled_too(image: ImageRoot) -> None:
+    done = image.run("python", "-v", "-c", "import asyncio, json, ssl, tomllib")
+    loaded = re.findall(r"^# code object from '?([^'\n]+)", done.stderr, re.MULTILINE)
+    assert len(loaded) > 50
+    assert [path for path in loaded if not path.endswith(".pyc")] == []
 
 
 def test_the_image_has_no_programs_but_ours_and_python(image: ImageRoot) -> None:
     names = sorted(path.name for path in (image.folder / "opt/kubecarp/bin").iterdir())
-    assert names == [*SCRIPTS, "python", "python3", "python3.13"]
+    assert names == [*SCRIPTS, "python", "python3", "python3.15"]
 
 
 @pytest.mark.parametrize("user", [pytest.param(0, marks=pytest.mark.acceptance), 65532])

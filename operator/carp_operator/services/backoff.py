@@ -85,7 +85,8 @@ def _describe(write: StatusWrite) -> tuple[Hashable, object]:
     condition = write.condition and structs.replace(write.condition, last_transition_time="")
     address_fields = (write.addresses, write.last_text) if isinstance(write, ServiceWrite) else ()
     grant = write.grant_condition if isinstance(write, EgressWrite) else None
-    target = write.service.key, write.service.uid, type(write)
+    kind: type = type(write)
+    target = write.service.key, write.service.uid, kind
     return target, (condition, grant and grant.message, address_fields)
 
 

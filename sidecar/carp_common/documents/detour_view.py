@@ -17,7 +17,7 @@ from collections import defaultdict
 from enum import IntEnum, StrEnum
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
-from typing import Annotated, Literal, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 
@@ -304,7 +304,7 @@ def encode(view: View) -> bytes:
 def encode_frontend(frontend: Frontend) -> bytes:
     """Return the line of the view file for one frontend."""
     endpoints = [(str(ip_address(address)), *rest) for address, *rest in frontend.endpoints]
-    as_text = {
+    as_text: dict[str, Any] = {
         "address": str(ip_address(frontend.address)),
         "sources": list(map(str, frontend.sources)),
         "endpoints": endpoints,
@@ -363,7 +363,7 @@ def _frontend_untrusted(text: bytes) -> Frontend:
         Endpoint(same_family(pod).packed, _shared_port(port), sys.intern(host), rank)
         for pod, port, host, rank in line.endpoints
     )
-    parsed = {"address": address.packed, "sources": sources, "endpoints": endpoints}
+    parsed: dict[str, Any] = {"address": address.packed, "sources": sources, "endpoints": endpoints}
     return Frontend(**msgspec.structs.asdict(line) | parsed)
 
 

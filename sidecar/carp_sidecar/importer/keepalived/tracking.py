@@ -62,7 +62,7 @@ def apply_tracks(
             check = track.check | {"demotion": demotion}
             if 0 < priority_loss == heaviest < FAILING_DEMOTION and not starts_service:
                 check["critical"] = True
-                instance.report.critical_checks[check["name"]] = None
+                instance.report.critical_checks[track.check["name"]] = None
             instance.health_checks.append(check)
 
 

@@ -12,9 +12,9 @@ from carp_sidecar.daemon import process
     [
         (1024, 524_288, [(32768, 524_288)]),
         (1024, 2048, [(2048, 2048)]),
-        (1024, -1, [(32768, -1)]),
+        (1024, resource.RLIM_INFINITY, [(32768, resource.RLIM_INFINITY)]),
         (65536, 65536, []),
-        (-1, -1, []),
+        (resource.RLIM_INFINITY, resource.RLIM_INFINITY, []),
     ],
 )
 def test_the_file_limit_is_raised_for_hundreds_of_interfaces(
