@@ -31,7 +31,7 @@ FROM python:3.15-slim-trixie AS system
 RUN cd /usr/local \
  && rm -rf bin/pip* bin/idle* include /usr/lib/*/gconv /var/cache/debconf/*-old /var/cache/ldconfig/aux-cache /var/log/* \
  && cd lib/python3.15 \
- && rm -rf ensurepip idlelib lib-dynload/_test* pydoc_data site-packages/* tkinter turtledemo \
+ && rm -rf ensurepip idlelib lib-dynload/_test* profiling pydoc_data site-packages/* tkinter turtledemo \
  && python3 -m compileall -q -f -j 0 --invalidation-mode unchecked-hash "$PWD"
 
 # A copy of that system is one layer, so the nodes do not download what was removed.

@@ -38,7 +38,7 @@ DOCUMENTATION = "usr/share/doc/kubecarp"
 MAINTAINER_SCRIPTS = ("preinst", "postinst", "prerm", "postrm")
 SYSTEMS = os.environ.get("SYSTEMS", f"manylinux2014_{os.uname().machine}").split()
 """The platforms of the plugin, which has compiled libraries. Each adds a minute to the build."""
-PYTHONS = ("311", "312", "313", "314", "315")
+PYTHONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
 ASYNC_CLIENT_PACKAGES = (
     "aiohttp",
     "aiohttp-retry",
@@ -148,8 +148,11 @@ def kubectl_plugin(target: Path) -> None:
 
 
 def _platforms() -> list[str]:
+    """Return pex's options. Without all three numbers of a version, it cannot read the markers."""
     return [
-        f"--platform={system}-cp-{python}-cp{python}" for system in SYSTEMS for python in PYTHONS
+        f"--platform={system}-cp-{python}.0-cp{python.replace('.', '')}"
+        for system in SYSTEMS
+        for python in PYTHONS
     ]
 
 

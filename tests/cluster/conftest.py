@@ -46,7 +46,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
     The plugin is built only for the Python that runs the tests, because each further version costs a run of pip.
     """
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("tools.packages.PYTHONS", (f"{sys.version_info.major}{sys.version_info.minor}",))
+        patch.setattr("tools.packages.PYTHONS", (f"{sys.version_info.major}.{sys.version_info.minor}",))
         return write_release(tmp_path_factory.mktemp("release"))
 
 

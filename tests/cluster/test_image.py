@@ -87,10 +87,12 @@ def test_the_image_contains_nothing_that_only_the_build_needs(image: ImageRoot) 
         "pip", "pip3*", "ensurepip", "setuptools", "hatchling", "*.whl", "*.deb",
         "bin/*gcc*", "bin/cc", "bin/ld", "bin/make", "bin/git",
         "pip.conf", "ca.crt", "requirements.lock",
-        "usr/share/doc/*", "usr/share/man/*", "usr/share/locale/*", "var/lib/apt/lists/*", "var/log/*",
+        "usr/share/man/*", "usr/share/locale/*", "var/lib/apt/lists/*", "var/log/*",
     ]  # fmt: skip
     paths = [path.relative_to(image.folder) for path in image.folder.rglob("*")]
     assert [str(path) for path in paths if any(map(path.match, patterns))] == []
+    documents = {path.name for path in image.folder.glob("usr/share/doc/*/*")}
+    assert documents <= {"copyright"}
 
 
 def test_every_package_is_there_in_its_locked_version_and_no_other(image: ImageRoot) -> None:

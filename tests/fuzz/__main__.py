@@ -7,6 +7,7 @@ and the next search continues from them.
 
 import argparse
 import hashlib
+import importlib.util
 import logging
 import re
 import shutil
@@ -63,6 +64,8 @@ def main() -> int:
         return 0
     if options.replay:
         return replay(options.replay, (options.target or [options.replay.resolve().parent.name])[0])
+    if importlib.util.find_spec("atheris") is None:
+        sys.exit("atheris needs amd64 and Python 3.13 or earlier. Run: .ci/with-python 3.13 fuzz")
     found = [fuzz(name, options.minutes * 60) for name in options.target or TARGETS]
     if options.hypothesis:
         found.append(subprocess.run([sys.executable, "-m", "pytest", *HYPOTHESIS], cwd=ROOT, check=False).returncode)

@@ -21,4 +21,6 @@ def script(
         for action in command._actions:  # noqa: SLF001  argparse has no public list of them
             if completer := by_metavar.get(str(action.metavar)):
                 action.complete = completer  # type: ignore[attr-defined]
+    for one in parser, *commands.values():
+        vars(one)["color"] = False  # From Python 3.14 on, the descriptions would be colored.
     return shtab.complete(parser, shell)

@@ -426,6 +426,13 @@ def test_key_prints_a_new_key_each_time() -> None:
     assert first != second
 
 
+def test_a_completion_script_has_no_colors(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(ENVIRONMENT, "FORCE_COLOR", "1")
+    script = program("completion", "zsh").stdout
+    assert "handover" in script
+    assert "\x1b" not in script
+
+
 @pytest.mark.parametrize("shell", ["bash", "zsh"])
 def test_completion_is_a_script_the_shell_understands(shell: str) -> None:
     script = program("completion", shell).stdout
