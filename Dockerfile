@@ -29,7 +29,7 @@ RUN /build/bin/pip wheel --no-cache-dir --no-build-isolation --no-deps --wheel-d
 # The base image has no bytecode either, and it has parts that only a build, a desktop or iconv needs.
 FROM python:3.15-slim-trixie AS system
 RUN cd /usr/local \
- && rm -rf bin/pip* bin/idle* include /usr/lib/*/gconv /var/cache/debconf/*-old /var/cache/ldconfig/aux-cache /var/log/* \
+ && rm -rf bin/pip* bin/idle* include /usr/lib/*/gconv /var/cache/debconf/*-old /var/cache/ldconfig/aux-cache /var/lib/apt/lists/* /var/log/* \
  && cd lib/python3.15 \
  && rm -rf ensurepip idlelib lib-dynload/_test* profiling pydoc_data site-packages/* tkinter turtledemo \
  && python3 -m compileall -q -f -j 0 --invalidation-mode unchecked-hash "$PWD"

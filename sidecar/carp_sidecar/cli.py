@@ -522,6 +522,7 @@ def _dispatch(arguments: argparse.Namespace, guardian: "GuardianConnection | Non
             # Garbage collection during the imports was measured to cost a tenth of the startup
             # time. The daemon enables it again when everything is loaded.
             gc.disable()
+            _skip_init_of("pyroute2")
             from carp_sidecar.daemon.process import run
 
             return run(
@@ -564,6 +565,18 @@ def _dispatch(arguments: argparse.Namespace, guardian: "GuardianConnection | Non
 
             return timeline(arguments)
     return _run_client_command(arguments)
+
+
+def _skip_init_of(package: str) -> None:
+    """Register a package without running its ``__init__``. Its modules can be imported as usual.
+
+    That of pyroute2 imports the whole library, including a database, Wi-Fi and a file server. This
+    was measured to cost 6 MB, and as much time as the modules that the daemon needs.
+    """
+    from importlib.util import find_spec, module_from_spec
+
+    if package not in sys.modules and (spec := find_spec(package)):
+        sys.modules[package] = module_from_spec(spec)
 
 
 def _run_client_command(arguments: argparse.Namespace) -> int:

@@ -1,5 +1,6 @@
 """Many groups, little memory, and missing capabilities."""
 
+import sys
 import time
 from collections.abc import Callable
 
@@ -12,7 +13,8 @@ from lab.traffic.sweep import Sweep
 
 pytestmark = [pytest.mark.needs("netns"), pytest.mark.slow]
 
-MEMORY_LIMIT_KB = 58 * 1024
+MEMORY_LIMIT_KB = (62 if sys.version_info >= (3, 15) else 58) * 1024
+"""Both are within the goal of 65 MB. The same modules take more room in Python 3.15."""
 MANY = 255
 
 

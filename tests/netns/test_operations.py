@@ -123,7 +123,8 @@ def is_master(host: Host, name: str = "web") -> tuple[int, str]:
             with urlopen(f"http://127.0.0.1:10112/groups/{name}/master", timeout=10) as answer:
                 return answer.status, answer.read().decode()
         except HTTPError as error:
-            return error.code, error.read().decode()
+            with error:
+                return error.code, error.read().decode()
 
     return host.namespace.call(get)
 

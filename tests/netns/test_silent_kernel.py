@@ -51,7 +51,8 @@ def health(host: Host) -> int:
             with urlopen("http://127.0.0.1:10112/healthz", timeout=10) as answer:
                 return int(answer.status)
         except HTTPError as error:
-            return error.code
+            with error:
+                return error.code
 
     return host.namespace.call(ask)
 

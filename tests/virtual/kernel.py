@@ -10,7 +10,7 @@ import struct
 from dataclasses import replace
 from functools import cache
 
-from pyroute2 import NetlinkError
+from pyroute2.netlink.exceptions import NetlinkError
 
 from carp_common.kernel.frames import ALL_NODES_MAC, gratuitous_arp_reply, mac_to_bytes, unsolicited_neighbor_advert
 from carp_common.kernel.netlink import HEADER, attribute, attributes

@@ -3,7 +3,7 @@
 import errno
 
 import pytest
-from pyroute2 import NetlinkError
+from pyroute2.netlink.exceptions import NetlinkError
 
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.observe import logged, warns

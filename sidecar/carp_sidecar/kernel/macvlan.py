@@ -14,7 +14,8 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple, Self
 
-from pyroute2 import IPRoute, NetlinkError
+from pyroute2.iproute import IPRoute
+from pyroute2.netlink.exceptions import NetlinkError
 
 from carp_sidecar.kernel.links import Link
 from carp_sidecar.kernel.reports import link_of

@@ -35,7 +35,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
-from pyroute2 import IPRoute, NetlinkError
+from pyroute2.iproute import IPRoute
 from pyroute2.netlink import (
     NLM_F_DUMP,
     NLM_F_DUMP_INTR,
@@ -44,6 +44,7 @@ from pyroute2.netlink import (
     NLMSG_ERROR,
     rtnl,
 )
+from pyroute2.netlink.exceptions import NetlinkError
 from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg
 from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 

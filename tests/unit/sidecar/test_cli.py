@@ -571,6 +571,8 @@ def test_the_path_to_run_imports_nothing_heavy(tmp_path: Path) -> None:
     assert "carp_sidecar.daemon.process" in sidecar
     other_commands = {f"carp_sidecar.{name}" for name in ("bsd", "console.client", "demo", "importer", "keepalived")}
     assert not sidecar & {"aiohttp", "click", "cryptography", "kubernetes", "rich", "yaml", *other_commands}
+    assert "pyroute2.iproute" in sidecar
+    assert not sidecar & {"pyroute2.ndb", "sqlite3"}
 
 
 def test_the_socket_documentation_lists_every_command_and_field() -> None:

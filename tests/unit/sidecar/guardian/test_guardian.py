@@ -32,6 +32,8 @@ def test_the_guardian_waits_for_a_successor_as_long_as_the_sidecar() -> None:
     assert (SUCCESSOR_LIMIT_S, LINGER_S) == (HANDOVER_LIMIT_S, YIELDING_S)
 
 
+# A worker of pytest-xdist has threads, but the child only writes to shared memory, and needs none of their locks.
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 @pytest.mark.slow
 def test_a_sidecar_that_is_killed_in_the_middle_of_a_write_leaves_a_whole_version() -> None:
     store = CleanupStore()
