@@ -302,9 +302,13 @@ def test_an_unreachable_server_is_one_message(site):
 
 
 def test_the_request_timeout_ends_a_request(site):
-    began = time.monotonic()
-    done = site.run(PLUGIN, "maintenance", "slow", "--kubeconfig=staging", "--request-timeout=1")
-    assert (done.returncode, "cannot be reached" in done.stderr) == (1, True)
+    command = site.command(PLUGIN, "maintenance", "slow", "--kubeconfig=staging", "--request-timeout=1")
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as plugin:
+        # On a busy machine, the start of the plugin and of kubectl takes longer than the request.
+        wait_until(lambda: site.requests, 60, "the plugin has sent a request")
+        began = time.monotonic()
+        _, errors = plugin.communicate(timeout=60)
+    assert (plugin.returncode, "cannot be reached" in errors) == (1, True)
     assert time.monotonic() - began < 25
 
 

@@ -3,7 +3,11 @@
 The limit is an hour in these tests, so a client that is reset was not reset because the time was up.
 """
 
+import contextlib
+import operator
 import signal
+import socket
+import struct
 import time
 from types import SimpleNamespace
 
@@ -42,6 +46,29 @@ def clients(lab):
     lab.client.namespace.run("nft", STRICT_FIREWALL)
     with running_servers(lab, "ab"), Clients(lab.client.namespace) as opened:
         yield opened
+
+
+def segments_in(connection):
+    """The field tcpi_segs_in of TCP_INFO."""
+    return struct.unpack_from("I", connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 144), 140)[0]
+
+
+@contextlib.contextmanager
+def tickled(connections):
+    """After a handover in the body, wait until the new master has tickled these clients, and they are idle again.
+
+    A client that replies to a late tickle while the rules are gone is rightly reset.
+    """
+    before = list(map(segments_in, connections))
+    yield
+    wait_until(lambda: all(map(operator.gt, map(segments_in, connections), before)), LIMIT_S, "all were tickled")
+
+    def are_idle():
+        counts = list(map(segments_in, connections))
+        time.sleep(2)
+        return counts == list(map(segments_in, connections))
+
+    wait_until(are_idle, LIMIT_S, "no more tickles arrive")
 
 
 def open_all(clients, backup, addresses=ADDRESSES):
@@ -176,9 +203,10 @@ def test_the_limit_resets_the_rest(lab, clients):
 def test_the_rules_return_after_a_flush(lab, clients, host):
     a, b = start(lab, reset_after="1m")
     old = [clients.connect(address) for address in LOCAL]
-    hand_over(a, b)
-    wait_draining(a, "Draining", connections=2)
-    time.sleep(2)  # The master tickles all clients once.
+    wait_copied(b, 2)
+    with tickled(old):
+        hand_over(a, b)
+        wait_draining(a, "Draining", connections=2)
     lab[host].namespace.run("nft", "flush ruleset")
     for family in "ip", "ip6":  # Each has its own transaction.
         wait_in_ruleset(lab[host], f"table {family} kubecarp-draining")
@@ -190,9 +218,9 @@ def test_the_status_counts_the_connections_that_a_flush_on_the_master_has_reset(
     a, b = start(lab, **PATIENT)
     sending, idle = ([clients.connect(address) for address in LOCAL] for _ in range(2))
     wait_copied(b, 4)
-    hand_over(a, b)
-    wait_draining(a, "Draining", connections=4)
-    time.sleep(2)  # The master tickles all clients once.
+    with tickled(sending + idle):
+        hand_over(a, b)
+        wait_draining(a, "Draining", connections=4)
     b.freeze()
     b.host.namespace.run("nft", "flush ruleset")
     assert set(map(ask, sending)) == {"ConnectionResetError"}
