@@ -27,9 +27,11 @@ RUN /build/bin/pip wheel --no-cache-dir --no-build-isolation --no-deps --wheel-d
  && /opt/kubecarp/bin/python -m compileall -q --invalidation-mode unchecked-hash -s /ours -p /opt/kubecarp /ours/lib
 
 # The base image has no bytecode either, and it has parts that only a build, a desktop or iconv needs.
+# The scripts of health checks and hooks expect Python in /usr/bin.
 FROM python:3.15-slim-trixie AS system
 RUN cd /usr/local \
  && rm -rf bin/pip* bin/idle* include /usr/lib/*/gconv /var/cache/debconf/*-old /var/cache/ldconfig/aux-cache /var/lib/apt/lists/* /var/log/* \
+ && ln -s /usr/local/bin/python3 /usr/bin/python3 \
  && cd lib/python3.15 \
  && rm -rf ensurepip idlelib lib-dynload/_test* profiling pydoc_data site-packages/* tkinter turtledemo \
  && python3 -m compileall -q -f -j 0 --invalidation-mode unchecked-hash "$PWD"

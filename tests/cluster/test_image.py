@@ -174,6 +174,11 @@ def test_all_code_is_compiled_and_no_start_looks_at_the_source(image: ImageRoot)
         assert compiled.read_bytes()[4:8] == b"\x01\x00\x00\x00", f"{path}: not found by its hash, unchecked (PEP 552)"
 
 
+def test_a_script_finds_python_at_its_usual_path(image: ImageRoot) -> None:
+    done = image.run("/usr/bin/python3", "-c", "import ssl, urllib.request")
+    assert (done.returncode, done.stderr) == (0, "")
+
+
 def test_the_standard_library_is_compiled_too(image: ImageRoot) -> None:
     done = image.run("python", "-v", "-c", "import asyncio, json, ssl, tomllib")
     loaded = re.findall(r"^# code object from '?([^'\n]+)", done.stderr, re.MULTILINE)
