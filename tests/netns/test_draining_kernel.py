@@ -292,6 +292,21 @@ def test_rules_are_pending_until_the_kernel_has_accepted_or_refused_them(lab, mo
     with_kernel(lab["a"], work)
 
 
+def test_rules_are_pending_again_while_a_write_that_has_begun_removes_them(lab):
+    async def work(kernel):
+        passed = Passed((packed("10.77.1.1"),), packed("10.77.0.2"))
+        await reach(kernel, passed)
+        kernel.set(0, None)
+        while kernel.has_move:  # noqa: ASYNC110  The write begins in one of the next iterations.
+            await asyncio.sleep(0)
+        kernel.set(0, passed)
+        assert kernel.is_pending(passed)
+        await kernel.settle()
+        assert not kernel.is_pending(passed)
+
+    with_kernel(lab["a"], work)
+
+
 def test_a_refusal_has_the_error_number_of_the_kernel(lab):
     without_lifetime = routes.encode_loopback_add(ip_address("10.77.1.9"), 0)
     with pytest.raises(OSError, match="Errno 22"):

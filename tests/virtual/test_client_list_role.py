@@ -306,6 +306,22 @@ def test_a_new_master_holds_its_resets_while_it_writes_the_rules_of_a_draining(
 
 
 @pytest.mark.parametrize("has_client_list", [True])
+@pytest.mark.parametrize("writing_s, hold_s", [(1.35, 1.5), (math.inf, 2.1)], ids=["slow", "blocked"])
+def test_a_new_master_holds_its_resets_while_its_predecessor_writes_rules(world, monkeypatch, writing_s, hold_s):
+    host_io = KernelWithOneSocket()
+    for name in ("DrainKernel", "Census", "Prober"):
+        monkeypatch.setattr(draining_service, name, lambda *_: host_io)
+    a, b = world.start_group(2, drain_for="1m")
+    world.run(2)
+    host_io.settle = lambda limit_s=30: asyncio.sleep(min(writing_s, limit_s))
+    a.request("handover")
+    world.run(hold_s - 0.1)
+    assert b.group()["hold_s"] == 1
+    world.run(0.2)
+    assert b.group()["hold_s"] == 0
+
+
+@pytest.mark.parametrize("has_client_list", [True])
 def test_a_late_request_of_a_former_master_begins_no_hold(world, monkeypatch):
     """Otherwise a lost connection of this master would get no reset in that time."""
     host_io = KernelWithOneSocket()

@@ -27,6 +27,11 @@ class Upstream:
         self._member = member
         self._receive = receive
 
+    @property
+    def is_connected(self) -> bool:
+        """Whether messages can reach the member that this one follows."""
+        return self.subscription is not None and self.subscription.channel is not None
+
     def subscribe(self, role: Role) -> None:
         """Subscribe to the list of ``master``, or update the subscription's key and rank."""
         member = self._member

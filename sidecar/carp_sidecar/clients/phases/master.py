@@ -82,6 +82,11 @@ class Master:
         """The address of the previous master, until it has handed over or counts as gone."""
         return self._takeover.predecessor if self._takeover else None
 
+    @property
+    def awaits_handover(self) -> bool:
+        """Whether the previous master has given the addresses up, and has yet to say ``LEFT``."""
+        return self._takeover is not None and not self._has_replaced_silent_master
+
     def stands_in_for(self, host: bytes) -> bool:
         """Return whether this is an interim master, which has replaced ``host`` in a silence."""
         return self._has_replaced_silent_master and host == self.awaited_host

@@ -63,6 +63,9 @@ class Kernel:
     def set(self, owner, desired):
         self.desired[owner] = desired
 
+    def is_pending(self, _):
+        return False
+
     def why_cannot_serve(self, _):
         return self.conflict
 
@@ -415,6 +418,46 @@ async def test_a_second_former_master_asks_only_when_it_can_send_a_packet_back_o
     assert {one.former_master for one in c.kernel.of_kind(Passed)} == set(a.role.own_addresses)
     await asyncio.sleep(0.1)
     assert len(c.kernel.of_kind(Passed)) == 4
+
+
+@on_virtual_clock
+async def test_a_master_passes_packets_to_an_earlier_master_that_has_not_noticed_the_move():
+    a, b, c = await draining_members(3)
+    await hand_over(a, b, c)
+    await hand_over(b, c, wait_s=0.5)
+    assert {one.former_master for one in c.kernel.of_kind(Passed)} == {*a.role.own_addresses, *b.role.own_addresses}
+
+
+@on_virtual_clock
+async def test_a_master_expects_a_request_while_its_predecessor_still_passes_packets_on():
+    a, b, c = await draining_members(3)
+    await hand_over(a, b, c)
+    await hand_over(b, c, a, wait_s=0.4)
+    assert b.kernel.of_kind(Passed)
+    assert c.group.is_about_to_pass()
+    await asyncio.sleep(0.3)
+    assert not b.kernel.of_kind(Passed)
+    assert not c.group.is_about_to_pass()
+
+
+@on_virtual_clock
+async def test_a_master_expects_a_request_if_its_predecessor_has_left_in_the_middle_of_a_takeover():
+    a, b, c = await draining_members(3)
+    a.kernel.commit_s = 5
+    await hand_over(a, b, c, wait_s=0.1)
+    c.group.review()
+    await hand_over(b, c, wait_s=1.5)
+    assert c.group.is_about_to_pass()
+    await asyncio.sleep(5)
+    assert not c.group.is_about_to_pass()
+
+
+@on_virtual_clock
+async def test_a_master_that_was_draining_passes_no_packets_to_itself():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    await hand_over(b, a, wait_s=0.5)
+    assert {one.former_master for one in a.kernel.of_kind(Passed)} == set(b.role.own_addresses)
 
 
 @on_virtual_clock
