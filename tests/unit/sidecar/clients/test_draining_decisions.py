@@ -838,6 +838,18 @@ async def test_one_round_sends_the_probes_that_have_a_master_and_tells_each_whet
     assert sent == [(4, rules.probe(*pair, own), master) for pair in ends]
 
 
+@on_virtual_clock
+async def test_closing_the_prober_cancels_a_round_that_waits_for_its_probes(monkeypatch):
+    monkeypatch.setattr(prober, "ThreadPoolExecutor", NoThread)
+    monkeypatch.setattr(prober, "Netfilter", io.BytesIO)
+    rounds = prober.Prober({})
+    waiting = asyncio.create_task(rounds.returns(Probe(VIP4.packed, b"", b"", b"")))
+    await asyncio.sleep(REPEAT_S / 2)
+    rounds.close()
+    await asyncio.wait([waiting])
+    assert waiting.cancelled()
+
+
 async def test_the_connections_are_prepared_again_after_a_search_has_failed(monkeypatch):
     prepared = []
 
