@@ -52,6 +52,8 @@ def _copy_python(version: str, target: Path) -> None:
     source = from_conda_forge("python", version, "python").parent
     unwanted = shutil.ignore_patterns("__pycache__", "test", "site-packages")
     shutil.copytree(source / "lib" / name, target / "lib" / name, ignore=unwanted)
+    # Debian lacks the library of the module decimal, whose replacement in Python needs more memory.
+    shutil.copy(source / "lib/libmpdec.so.4", target / "lib")
     (target / "bin").mkdir()
     shutil.copy(source / "bin" / name, target / "bin")
     (target / "bin/python3").symlink_to(name)

@@ -8,8 +8,10 @@ from typing import NoReturn
 
 import click
 
+from carp_common.runtime.lazy_imports import make_libraries_lazy
 from carp_common.runtime.output import printable
 from carp_operator import __version__
+from carp_operator.settings import LEADER_MODULE, Settings
 
 _NAMESPACE_FILE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 _DEFAULT_NAMESPACE = "kubecarp-system"
@@ -112,15 +114,16 @@ def run(
     kubeconfig: str | None,
 ) -> None:
     """Runs the operator until SIGTERM or SIGINT."""
+    first, last = _parse_range(vhid_range)
+    _check_import(LEADER_MODULE)
+    make_libraries_lazy()
+
     import asyncio
 
     from carp_operator import logs, program
     from carp_operator.api.errors import OperatorError
     from carp_operator.kube.api import Api
-    from carp_operator.settings import Settings
 
-    first, last = _parse_range(vhid_range)
-    _check_import(program.LEADER_MODULE)
     logs.configure(log_format, log_level)
     settings = Settings(
         namespace=namespace,

@@ -1,5 +1,7 @@
 """The operator's metrics for Prometheus. docs/reference/metrics.md describes them."""
 
+__lazy_modules__ = ["carp_operator.groups.world"]  # A waiting operator needs it only for a scrape.
+
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 
 from carp_common.objects.group import outage_of

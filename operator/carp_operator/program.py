@@ -21,18 +21,16 @@ from typing import TYPE_CHECKING
 
 from carp_common.runtime.backoff import Backoff
 from carp_operator.endpoints import serve
-from carp_operator.groups.world import World
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.kube.lease import Lease
 from carp_operator.metrics import Metrics
-from carp_operator.settings import Settings
+from carp_operator.settings import LEADER_MODULE, Settings
 from carp_operator.tasks import unless_stopped, until_one_ends
 
 if TYPE_CHECKING:
+    from carp_operator.groups.world import World
     from carp_operator.term import Term
 
-LEADER_MODULE = "carp_operator.term"
-"""The module that imports everything that only the leader needs."""
 _FIRST_READ_S = 15.0
 """How long a ready replica that becomes the leader stays ready while it reads the cluster."""
 _NOT_READ = "the operator has not read the cluster yet"
@@ -73,7 +71,7 @@ class _Leader:
         """Return why the process should be restarted, or an empty string for ``/healthz``."""
         return self._term.liveness_error() if self._term else ""
 
-    def world(self) -> World | None:
+    def world(self) -> "World | None":
         """Return the cached objects, or None if this replica does not act on changes now."""
         term = self._term
         if term and term.is_synced and all(watch.are_open for watch in term.watches):

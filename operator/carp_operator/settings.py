@@ -2,6 +2,9 @@
 
 from dataclasses import dataclass
 
+LEADER_MODULE = "carp_operator.term"
+"""The module that imports everything that only the leader needs."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:

@@ -5,6 +5,8 @@
 the detour, because the detour has no HTTP server of its own.
 """
 
+__lazy_modules__ = ["prometheus_client", "prometheus_client.core"]  # Many clusters never scrape.
+
 import time
 from collections.abc import Iterator, Mapping
 from itertools import product
@@ -87,7 +89,7 @@ def _metrics(stats: Stats, now: float) -> str:
 class _Collector(NamedTuple):
     """A fixed list of metrics, in the form that prometheus_client expects."""
 
-    families: list[Metric]
+    families: "list[Metric]"
 
     def collect(self) -> list[Metric]:
         return self.families

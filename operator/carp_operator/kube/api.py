@@ -6,6 +6,8 @@
 All requests block. In a coroutine, call them in a worker thread, or use ``async_api.py``.
 """
 
+__lazy_modules__ = ["carp_operator.kube.kubeconfig"]  # A pod needs no kubeconfig, and so no YAML.
+
 import contextlib
 import copy
 import json
