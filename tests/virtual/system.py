@@ -23,6 +23,7 @@ from types import SimpleNamespace
 from carp_common.kernel.events import KernelEvents
 from carp_common.kernel.nft_encoding import extend_transaction
 from carp_common.kernel.routes import destinations_over, matching_route
+from carp_common.kernel.sysctl import read_sysctl
 from carp_sidecar.clients.service import SilentClients
 from carp_sidecar.console.control import ControlSocket
 from carp_sidecar.daemon import daemon  # noqa: F401 - it loads all modules of a running sidecar
@@ -36,7 +37,6 @@ from carp_sidecar.kernel import macvlan
 from carp_sidecar.kernel.host_ports import read_host_ports
 from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.kernel.nft_portmap import Exemptions
-from carp_sidecar.kernel.sysctls import read_sysctl
 from carp_sidecar.packets import sockets
 from carp_sidecar.packets.client_sensor import ClientSensor
 from carp_sidecar.runtime.subprocesses import run_program
@@ -169,9 +169,9 @@ def exchange_with_nftables(transactions):
     return next(filter(None, [transaction(kernel().nftables) for transaction in transactions]), 0)
 
 
-def watch_nftables(on_change, *_):
+def watch_nftables(on_change, on_review, *_):
     """Report the removal of the tables, after which the daemon checks them."""
-    kernel().nftables.on_removal = partial(on_change, ())
+    kernel().nftables.on_removal = lambda: (on_change(), on_review(()))
     return SimpleNamespace(close=lambda: None)
 
 

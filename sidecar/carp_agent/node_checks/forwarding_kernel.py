@@ -1,10 +1,10 @@
 """Asks the kernel whether it would forward a packet to a pod. This needs no capability."""
 
 import errno
-from pathlib import Path
 
 from carp_agent.node_checks.forwarding import Route
 from carp_common.kernel.routes import matching_route
+from carp_common.kernel.sysctl import read_sysctl
 
 _NO_ROUTE = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EINVAL)
 """The errors for a missing route, and for routes of the types unreachable and blackhole."""
@@ -25,17 +25,10 @@ def route_to(address: bytes) -> Route:
 def disabled_forwarding(address: bytes, nic: str) -> str:
     """Return the sysctl that keeps packets on ``nic`` from being forwarded to an address, or ""."""
     if len(address) == _IPV4_BYTES:
-        of_host = "net/ipv4/ip_forward"
-        of_nic = f"net/ipv4/conf/{nic}/forwarding"
+        of_host = "ipv4/ip_forward"
+        of_nic = f"ipv4/conf/{nic}/forwarding"
     else:
-        of_host = "net/ipv6/conf/all/forwarding"
-        of_nic = f"net/ipv6/conf/{nic}/force_forwarding"
-    is_off = _sysctl(of_host) == "0" and _sysctl(of_nic) != "1"
-    return of_host.replace("/", ".") if is_off else ""
-
-
-def _sysctl(path: str) -> str:
-    try:
-        return Path("/proc/sys", path).read_text().strip()
-    except OSError:
-        return ""
+        of_host = "ipv6/conf/all/forwarding"
+        of_nic = f"ipv6/conf/{nic}/force_forwarding"
+    is_off = read_sysctl(of_host) == 0 and read_sysctl(of_nic) != 1
+    return f"net.{of_host.replace('/', '.')}" if is_off else ""

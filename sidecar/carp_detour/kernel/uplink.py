@@ -9,7 +9,6 @@ import socket
 import struct
 import sys
 from collections.abc import Iterable, Iterator
-from pathlib import Path
 from typing import NamedTuple
 
 from carp_common.documents.detour_view import Subnet
@@ -18,6 +17,7 @@ from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import ACK, CREATE, DUMP, attribute, attributes, request
 from carp_common.kernel.routes import next_hop
 from carp_common.kernel.rtnetlink import RTM_GETADDR, RTM_GETLINK, RTM_GETNEIGH, RTM_NEWNEIGH
+from carp_common.kernel.sysctl import read_sysctl
 
 # linux/rtnetlink.h, linux/if_link.h
 _NDA_DST = 1
@@ -39,7 +39,6 @@ _NEIGHBOR = struct.Struct("=4xiH2x")  # the device and the state
 _NEW_NEIGHBOR = struct.Struct("=B3xi2xBx")  # the family, the device and the flags
 _STRICT_RP_FILTER = 1
 _LINK_LOCAL = Subnet(b"\xfe\x80".ljust(16, b"\0"), 10)
-_TCP_LOOSE = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_loose")
 
 
 class Neighbor(NamedTuple):
@@ -124,7 +123,7 @@ def find_uplink(own: bytes, addresses: Iterable[tuple[int, bytes]]) -> Uplink:
     is_strict = Family.of(own) is Family.IPV4 and any(
         max(_rp_filter("all"), _rp_filter(name)) == _STRICT_RP_FILTER for name in names
     )
-    picks_up = _TCP_LOOSE.exists() and bool(int(_TCP_LOOSE.read_bytes()))
+    picks_up = bool(read_sysctl("netfilter/nf_conntrack_tcp_loose"))
     is_bridge = not kinds.isdisjoint([b"bridge\0", b"openvswitch\0"])
     return Uplink(indexes, is_bridge, is_strict, picks_up)
 
@@ -199,4 +198,4 @@ def _attribute(data: bytes, wanted_kind: int) -> bytes:
 
 
 def _rp_filter(device: str) -> int:
-    return int(Path("/proc/sys/net/ipv4/conf", device, "rp_filter").read_bytes())
+    return read_sysctl(f"ipv4/conf/{device}/rp_filter") or 0

@@ -8,6 +8,7 @@ finds the tables that still exist, but no longer have the rules that we wrote.
 import contextlib
 import socket
 import threading
+import time
 from collections.abc import Callable, Collection
 
 from carp_common.kernel import nft_decoding as decode
@@ -15,41 +16,53 @@ from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel.events import NftablesFlag
 from carp_common.kernel.netfilter import Netfilter
 from carp_common.kernel.netlink import attributes
+from carp_protocol.rate_limit import TokenBucket
 
 _PERIOD_S = 0.25
 _URGENT_PERIOD_S = 0.025
+_REVIEWS_PER_S = 0.5
+_REVIEWS_AT_ONCE = 8
+"""The rate limit of reviews. kube-proxy changes nftables for every pod that comes or goes."""
 
 
 class NftablesWatch:
-    """Calls ``on_change`` in a thread, at first and after each change, with the damaged tables.
+    """Calls back in a thread, at first and after each change of nftables.
 
-    ``tables`` has the names of ours. ``is_urgent`` returns whether clients would suffer at once if
-    one of them were gone.
+    ``on_change`` learns of every change. ``on_review`` gets the names of the damaged ones among
+    our ``tables``, and should check for missing ones. It is called less often while the changes
+    continue, unless ``is_urgent`` returns that clients would suffer at once if a table were gone.
     """
 
     def __init__(
         self,
-        on_change: Callable[[Collection[str]], None],
+        on_change: Callable[[], None],
+        on_review: Callable[[Collection[str]], None],
         tables: Collection[str],
         is_urgent: Callable[[], bool],
     ) -> None:
         self._on_change = on_change
+        self._on_review = on_review
         self._tables = tables
         self._is_urgent = is_urgent
-        self._closed = threading.Event()
+        self._is_closed = False
         threading.Thread(target=self._run, name="nftables-watch", daemon=True).start()
 
     def close(self) -> None:
         """Let the thread end."""
-        self._closed.set()
+        self._is_closed = True
 
     def _run(self) -> None:
+        limit = TokenBucket(_REVIEWS_PER_S, _REVIEWS_AT_ONCE)
+        needs_review = False
         with contextlib.closing(NftablesFlag()) as flag:
-            while True:
+            while not self._is_closed:
                 if flag.take():
-                    self._on_change(_damaged_tables(self._tables))
-                if self._closed.wait(_URGENT_PERIOD_S if self._is_urgent() else _PERIOD_S):
-                    return
+                    needs_review = True
+                    self._on_change()
+                if needs_review and (self._is_urgent() or limit.take(time.monotonic())):
+                    needs_review = False
+                    self._on_review(_damaged_tables(self._tables))
+                time.sleep(_URGENT_PERIOD_S if self._is_urgent() else _PERIOD_S)
 
 
 def _damaged_tables(names: Collection[str]) -> set[str]:

@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from carp_common.kernel.sysctl import read_sysctl
 from carp_common.runtime.logs import log_event
 from carp_protocol.settings.config import GroupConfig
 from carp_sidecar.group.breaker import Breaker
@@ -25,7 +26,6 @@ from carp_sidecar.kernel.macvlan import DeviceAlias
 from carp_sidecar.kernel.netlink import Netlink
 from carp_sidecar.kernel.poll import Poll
 from carp_sidecar.kernel.requests import Sysctl, encode_device_sysctls, encode_link_mtu
-from carp_sidecar.kernel.sysctls import read_sysctl
 
 _log = logging.getLogger("carp_sidecar.device")
 

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from carp_common.kernel import conntrack
 from carp_common.kernel.netfilter import Netfilter
-from carp_sidecar.kernel.sysctls import read_sysctl
+from carp_common.kernel.sysctl import read_sysctl
 from carp_sidecar.runtime.timers import in_slices
 
 _log = logging.getLogger(__name__)

@@ -20,6 +20,7 @@ it. We create no table and no chain.
 import contextlib
 import re
 from collections.abc import Iterable
+from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, collapse_addresses
 from typing import NamedTuple
 
@@ -81,7 +82,7 @@ class Exemptions:
 
         Our rules for other addresses are removed, unless ``only_add`` is set. Raises OSError.
         """
-        networks = _networks(set(addresses))
+        networks = _networks(frozenset(addresses))
         if not (any(networks.values()) or self._may_exist):
             return
         self._may_exist = True
@@ -125,7 +126,8 @@ class Exemptions:
         return chain.about_rules(nft.NEWRULE, nft.CREATE, expressions, comment)
 
 
-def _networks(addresses: set[bytes]) -> dict[int, _Networks]:
+@lru_cache(maxsize=1)
+def _networks(addresses: frozenset[bytes]) -> dict[int, _Networks]:
     """Merge the addresses into as few networks as possible, by address family.
 
     Each new connection to the node passes all of our rules, so adjacent addresses share one rule.

@@ -12,11 +12,11 @@ from carp_common.kernel.frames import (
     gratuitous_arp_request,
     unsolicited_neighbor_advert,
 )
+from carp_common.kernel.sysctl import read_sysctl
 from carp_protocol.settings.config import GroupConfig, Mode
 from carp_sidecar.kernel.address_plan import AddressPlan
 from carp_sidecar.kernel.links import Link, Links
 from carp_sidecar.kernel.own_addresses import advert_source
-from carp_sidecar.kernel.sysctls import read_sysctl
 
 _UNSPECIFIED = {4: "0.0.0.0", 6: "::"}
 

@@ -103,8 +103,9 @@ def test_the_route_to_a_pod_is_specific_the_default_or_missing(answers, pod, fam
         ("fd00::1", "net.ipv6.conf.all.forwarding", "net.ipv6.conf.eth0.force_forwarding"),
     ],
 )
-def test_forwarding_is_off_only_if_neither_host_nor_nic_has_it(tmp_path, monkeypatch, pod, of_host, of_nic):
-    monkeypatch.setattr(forwarding_kernel, "Path", lambda *parts: tmp_path / ".".join(parts).replace("/", "."))
+def test_forwarding_is_off_only_if_neither_host_nor_nic_has_it(monkeypatch, pod, of_host, of_nic):
+    sysctls = {}
+    monkeypatch.setattr(forwarding_kernel, "read_sysctl", lambda path: sysctls.get(f"net.{path.replace('/', '.')}"))
     for name, value, blamed in ((of_nic, 0, ""), (of_host, 1, ""), (of_host, 0, of_host), (of_nic, 1, "")):
-        (tmp_path / f".proc.sys.{name}").write_text(f"{value}\n")
+        sysctls[name] = value
         assert forwarding_kernel.disabled_forwarding(packed(pod), "eth0") == blamed
