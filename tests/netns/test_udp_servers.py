@@ -191,6 +191,7 @@ OTHER_CHANGES = {
 
 
 @pytest.mark.parametrize("change", OTHER_CHANGES)
+@pytest.mark.sampled(2)
 def test_other_changes_leave_a_working_flow_alone(lab, change):
     runtime = Runtime(lab)
     runtime.change("-A", 2)

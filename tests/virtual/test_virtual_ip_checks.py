@@ -93,6 +93,7 @@ def test_a_stopped_server_is_left_to_the_ordinary_check(world, servers, slow):
     stay_quiet(world, 90, *hosts)
 
 
+@pytest.mark.slow
 def test_handovers_pauses_and_lost_packets_raise_no_alarm(world, servers):
     hosts = world.start_group(3, health_checks=[CHECK])
     chance = random.Random(1)

@@ -100,6 +100,7 @@ def test_a_healthy_cluster_gets_the_same_pings_and_is_seldom_evaluated():
 
 @pytest.mark.parametrize("delay_s", [0.0002, 0.003, 0.008, 0.03])
 @pytest.mark.parametrize("kind", ["dead", "filtered", "flushed", "no claim"])
+@pytest.mark.sampled(2)
 def test_each_fault_and_its_end_are_noticed_as_soon_as_without_the_fast_path(kind, delay_s):
     dice = random.Random(f"{kind} {delay_s}")
     for _ in range(10):

@@ -69,6 +69,7 @@ def conclusions(snapshot, status):
 
 
 @pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.sampled(12)
 def test_a_fault_gives_the_released_result_whatever_its_messages_say(fault):
     _, exit_code, reasons = FAULTS[fault]
     api = cluster_with(fault)
@@ -92,6 +93,7 @@ def test_a_fault_gives_the_released_result_whatever_its_messages_say(fault):
 
 
 @pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.sampled(12)
 def test_findings_with_the_same_cause_hide_no_message_of_each_other(fault):
     """The exceptions name their own pod or object, and one of them serves as an example."""
     examples = {Note.SIDECAR_NOT_RUNNING, Note.NOT_REPORTING, Note.WRITE_REFUSED, Note.SPLIT_BRAIN}

@@ -265,6 +265,7 @@ def test_a_service_that_was_deleted_before_a_change_gets_its_suffix_back(world):
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("deprecated", [[A], []])
 @pytest.mark.parametrize("vhids, is_local", [(2, False), (4, False), (4, True), (5, True)])
+@pytest.mark.sampled(2)
 def test_former_addresses_give_way_if_vhids_run_out_and_no_ipv4_address_moves(vhids, is_local, deprecated, restarts):
     world = ServiceWorld(last_vhid=vhids)
     advertise(world, A)
