@@ -33,6 +33,8 @@ _RESUME_S = 240.0
 """An interrupted list older than this starts over, because etcd keeps history for five minutes."""
 _STALE_AFTER_S = 30.0
 """The cache is stale after failing for this long. An API server restarts in less time."""
+_API_START_S = 10.0
+"""How long a starting API server may refuse everyone, because it has not loaded the roles yet."""
 _PARSE_ERRORS = (ValueError, TypeError, LookupError, AttributeError, RecursionError)
 
 
@@ -86,6 +88,7 @@ class ResourceCache(ListWatch, Generic[Summary]):
         The summaries stay in use during an outage, because kube-proxy may be just as far behind.
         """
         self._failing_since: float | None = None
+        self._refused_since: float | None = None
         self._kind = path.rpartition("/")[2]
 
     def summaries(self) -> dict[str, Summary] | None:
@@ -114,8 +117,17 @@ class ResourceCache(ListWatch, Generic[Summary]):
                 self._set_problem(f"{error}; one of them has several megabytes, so make it smaller")
         else:
             self._record_outage(error)
-            if error.status in {401, 403, 404}:
-                self._set_problem(f"{error}; allow the agent to list and watch them")
+            self._record_refusal(error)
+
+    def _record_refusal(self, error: ApiError) -> None:
+        if error.status not in {401, 403, 404}:
+            self._refused_since = None
+            return
+        now = time.monotonic()
+        if self._refused_since is None:
+            self._refused_since = now
+        if self._summaries is None or now - self._refused_since >= _API_START_S:
+            self._set_problem(f"{error}; allow the agent to list and watch them")
 
     def _record_outage(self, error: ApiError) -> None:
         now = time.monotonic()
@@ -217,6 +229,7 @@ class ResourceCache(ListWatch, Generic[Summary]):
         self.problem = ""
         self.delay = ""
         self._failing_since = None
+        self._refused_since = None
         self._changed()
         for line in lines:
             event = json.loads(line)

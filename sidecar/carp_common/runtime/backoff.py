@@ -23,10 +23,11 @@ class Backoff:
     def next_s(self, *, longest_s: float | None = None) -> float:
         """Return the seconds to wait before the next attempt, and double the delay.
 
-        ``longest_s`` caps only this one delay, for a kind of failure that should be retried sooner.
+        ``longest_s`` is a lower cap for a kind of failure that should be retried sooner. Another
+        kind of failure then begins near that cap, and not at the longest delay.
         """
         wait_s = min(self._next_s, self._longest_s if longest_s is None else longest_s)
-        self._next_s = min(2 * self._next_s, self._longest_s)
+        self._next_s = min(2 * wait_s, self._longest_s)
         return jittered(wait_s) if self._jitter else wait_s
 
     def reset(self) -> None:

@@ -77,6 +77,20 @@ def test_a_list_that_cannot_succeed_is_a_problem_until_it_does(api, cache, answe
     assert (cache.problem, cache.summaries()) == ("", {"/a": 1})
 
 
+def test_the_refusals_of_a_starting_api_server_are_no_problem_and_are_retried_soon(api, cache):
+    cache.once()
+    for _ in range(2):
+        api.request.side_effect = ApiError("refused", unreachable=True)
+        for _ in range(20):
+            api.now += cache.once()
+        api.request.side_effect = ApiError("no role", status=403)
+        assert cache.once() <= 6
+        assert (cache.problem, cache.summaries()) == ("", {"/a": 1})
+    api.now += 10
+    cache.once()
+    assert "allow the agent" in cache.problem
+
+
 def test_each_outage_is_reported_after_thirty_seconds(api, cache):
     delay = "the agent cannot follow things: down; check the API server, and the network path from this node"
     down = ApiError("down", status=500)
