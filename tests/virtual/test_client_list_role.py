@@ -322,6 +322,19 @@ def test_a_new_master_holds_its_resets_while_its_predecessor_writes_rules(world,
 
 
 @pytest.mark.parametrize("has_client_list", [True])
+def test_a_second_move_between_two_members_prolongs_no_hold(world, monkeypatch):
+    for name in ("DrainKernel", "Census", "Prober"):
+        monkeypatch.setattr(draining_service, name, lambda *_: KernelWithOneSocket())
+    a, b = world.start_group(2, drain_for="1m")
+    world.run(2)
+    a.request("handover")
+    world.run(1)
+    b.request("resign")
+    world.run(1.2)
+    assert (a.group()["state"], a.group()["hold_s"]) == ("MASTER", 0)
+
+
+@pytest.mark.parametrize("has_client_list", [True])
 def test_a_late_request_of_a_former_master_begins_no_hold(world, monkeypatch):
     """Otherwise a lost connection of this master would get no reset in that time."""
     host_io = KernelWithOneSocket()

@@ -1,11 +1,12 @@
 """One group's subscription to the client list of another member."""
 
+import math
 from collections.abc import Callable, Sequence
 
 from carp_common.status.sidecar import MASTER_WITHOUT_ADDRESS
 from carp_sidecar.clients.member import ListMember, Role
 from carp_sidecar.clients.table import Record, home_at
-from carp_sidecar.clients.transport.connection import REPLY_S
+from carp_sidecar.clients.transport.connection import REPLY_S, Channel
 from carp_sidecar.clients.transport.follower import Subscription
 from carp_sidecar.clients.transport.stream import Kind, Message
 
@@ -21,6 +22,8 @@ class Upstream:
     def __init__(self, member: ListMember, receive: Callable[[Message], None]) -> None:
         self.master = ""
         """The address of the member to follow."""
+        self.followed_since = -math.inf
+        """When this member last saw another one take over."""
         self.subscription: Subscription | None = None
         self.copy_status: Message | None = None
         """The last ``BEGIN``, ``COMPLETE`` or ``STANDBY`` message of this subscription."""
@@ -28,9 +31,9 @@ class Upstream:
         self._receive = receive
 
     @property
-    def is_connected(self) -> bool:
-        """Whether messages can reach the member that this one follows."""
-        return self.subscription is not None and self.subscription.channel is not None
+    def channel(self) -> Channel | None:
+        """The open channel to the member that this one follows."""
+        return self.subscription.channel if self.subscription else None
 
     def subscribe(self, role: Role) -> None:
         """Subscribe to the list of ``master``, or update the subscription's key and rank."""
@@ -73,7 +76,7 @@ class Upstream:
         self, kind: Kind, records: Sequence[Record], end: Kind | None = None
     ) -> None:
         """Send records, and then ``end`` on the same channel, if there is a connection."""
-        if self.subscription and (channel := self.subscription.channel):
+        if channel := self.channel:
             await channel.send_records(kind, records)
             if end:
                 channel.send(Message(end))

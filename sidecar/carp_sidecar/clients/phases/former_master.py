@@ -75,7 +75,7 @@ class FormerMaster:
     async def _hand_over(self, successor: Subscriber) -> None:
         member = self._member
         member.audience.supply(successor)
-        await member.drainer.hand_over(successor.channel)
+        await member.drainer.wait_ready()
         dead = await self.leftovers.find_dead()
         unsettled = await select(self._unsettled, self._needs_waking)
         if successor.sending:

@@ -30,6 +30,8 @@ from carp_sidecar.clients.transport.stream import MAX_RECORDS, Kind, Message
 from carp_sidecar.clients.upstream import Upstream
 
 NO_BACKUP = "no backup has the list; if a backup is running, its status says why"
+_REQUESTS_S = 3.0
+"""How long a new master waits at most for the requests of busy former masters that drain."""
 
 
 class Master:
@@ -40,6 +42,11 @@ class Master:
 
     def __init__(self, member: ListMember, upstream: Upstream) -> None:
         self._member = member
+        self._upstream = upstream
+        self._began_at = member.now()
+        self._predecessor_channel = upstream.channel
+        self._not_awaited = {NOWHERE, AWAY, home_at(upstream.master)}
+        """The homes that ``awaits_former_master`` ignores. A host joins them by its request."""
         self._partition = PartitionDetector(member, home_at(upstream.master))
         self._waker = Waker(member, self._partition)
         self._watched: set[bytes] = set()
@@ -82,10 +89,22 @@ class Master:
         """The address of the previous master, until it has handed over or counts as gone."""
         return self._takeover.predecessor if self._takeover else None
 
-    @property
-    def awaits_handover(self) -> bool:
-        """Whether the previous master has given the addresses up, and has yet to say ``LEFT``."""
-        return self._takeover is not None and not self._has_replaced_silent_master
+    def awaits_former_master(self) -> bool:
+        """Return whether a former master may be about to ask for the packets of its connections.
+
+        The predecessor asks before it says ``LEFT``, unless its process has ended.
+        """
+        member = self._member
+        if self._has_replaced_silent_master or member.now() >= self._began_at + _REQUESTS_S:
+            return False
+        channel = self._upstream.channel
+        if self._takeover and channel and channel is self._predecessor_channel:
+            return True
+        # A predecessor that had only just taken over may not have listed all former masters.
+        follows_closely = member.now() < self._upstream.followed_since + _REQUESTS_S
+        if follows_closely and member.role().has_third_member:
+            return True
+        return bool(member.table.homes() - self._not_awaited - self._homes_here())
 
     def stands_in_for(self, host: bytes) -> bool:
         """Return whether this is an interim master, which has replaced ``host`` in a silence."""
@@ -152,6 +171,8 @@ class Master:
                 subscriber.channel.send(Message(Kind.SERVING))
             case Kind.DEAD:
                 self._wake_lost(message.records)
+            case Kind.DRAIN:
+                self._not_awaited.add(home_at(subscriber.peer))
             case Kind.HOME:
                 self._add_from_second_master(message.records)
             case Kind.RIVAL:

@@ -421,11 +421,25 @@ async def test_a_second_former_master_asks_only_when_it_can_send_a_packet_back_o
 
 
 @on_virtual_clock
-async def test_a_master_passes_packets_to_an_earlier_master_that_has_not_noticed_the_move():
+async def test_a_master_expects_the_request_of_an_earlier_master_that_has_not_noticed_the_move():
     a, b, c = await draining_members(3)
     await hand_over(a, b, c)
+    await hand_over(b, c, wait_s=2)
+    assert c.group.is_about_to_pass()
+    a.follow(c)
+    await asyncio.sleep(0.1)
+    assert not c.group.is_about_to_pass()
+
+
+@on_virtual_clock
+async def test_a_master_passes_nothing_to_a_dead_earlier_master_and_soon_stops_expecting_it():
+    a, b, c = await draining_members(3)
+    await hand_over(a, b, c)
+    a.group._member.lasting_tasks.cancel()
     await hand_over(b, c, wait_s=0.5)
-    assert {one.former_master for one in c.kernel.of_kind(Passed)} == {*a.role.own_addresses, *b.role.own_addresses}
+    assert {one.former_master for one in c.kernel.of_kind(Passed)} == set(b.role.own_addresses)
+    await asyncio.sleep(2.6)
+    assert not c.group.is_about_to_pass()
 
 
 @on_virtual_clock
@@ -445,8 +459,8 @@ async def test_a_master_expects_a_request_if_its_predecessor_has_left_in_the_mid
     a, b, c = await draining_members(3)
     a.kernel.commit_s = 5
     await hand_over(a, b, c, wait_s=0.1)
-    c.group.review()
     await hand_over(b, c, wait_s=1.5)
+    c.role = c.role._replace(has_third_member=True)
     assert c.group.is_about_to_pass()
     await asyncio.sleep(5)
     assert not c.group.is_about_to_pass()
