@@ -238,15 +238,17 @@ def test_a_configuration_that_does_not_run_is_retried_and_logged_once(pod, resul
     pod.log.warning.assert_called_once_with(message, generation=2, in_status=True)
 
 
-def test_a_problem_is_not_logged_while_the_sidecar_may_still_start(make):
+def test_a_problem_is_neither_logged_nor_counted_while_the_sidecar_may_still_start(make):
     pod = make()
     pod.apply.return_value = Outcome(("no folder",))
     pod.find(NODE)
     pod.apply.assert_called_once_with(NODE, None)
     assert not pod.log.warning.called
+    assert not any(pod.stats.applies.values())
     pod.hear("StatusFollower", None)
     pod.run(1)
     assert pod.log.warning.call_count == 1
+    assert pod.stats.applies["failed"]
 
 
 def test_the_groups_stop_when_the_carp_node_has_been_gone_for_long_enough(pod):

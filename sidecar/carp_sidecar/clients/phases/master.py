@@ -100,11 +100,13 @@ class Master:
         channel = self._upstream.channel
         if self._takeover and channel and channel is self._predecessor_channel:
             return True
+        last_move_s = member.now() - self._upstream.followed_since
         # A predecessor that had only just taken over may not have listed all former masters.
-        follows_closely = member.now() < self._upstream.followed_since + _REQUESTS_S
-        if follows_closely and member.role().has_third_member:
+        if last_move_s < _REQUESTS_S and member.role().has_third_member:
             return True
-        return bool(member.table.homes() - self._not_awaited - self._homes_here())
+        # A client that has vanished keeps its home after that host has stopped draining.
+        may_drain = last_move_s < member.config.drain_for_s
+        return may_drain and bool(member.table.homes() - self._not_awaited - self._homes_here())
 
     def stands_in_for(self, host: bytes) -> bool:
         """Return whether this is an interim master, which has replaced ``host`` in a silence."""

@@ -432,6 +432,17 @@ async def test_a_master_expects_the_request_of_an_earlier_master_that_has_not_no
 
 
 @on_virtual_clock
+async def test_a_master_expects_no_request_of_an_earlier_master_whose_time_to_drain_is_over():
+    a, b, c = await draining_members(3)
+    await hand_over(a, b, c)
+    a.group._member.lasting_tasks.cancel()
+    await asyncio.sleep(DRAINING.drain_for_s)
+    await hand_over(b, c, wait_s=0.5)
+    assert c.group._member.table.homes()
+    assert not c.group.is_about_to_pass()
+
+
+@on_virtual_clock
 async def test_a_master_passes_nothing_to_a_dead_earlier_master_and_soon_stops_expecting_it():
     a, b, c = await draining_members(3)
     await hand_over(a, b, c)
