@@ -27,8 +27,11 @@ from carp_detour import loop
 from lab.fakes.endpoint_slices import endpoint, endpoint_slice, service
 from lab.hosts.namespace import wait_until
 
-LOG = Log()
-"""Its thread begins before the tests, which wait for the end of their own threads."""
+
+@pytest.fixture(scope="module")
+def log():
+    """Its thread begins before the tests, which wait for the end of their own threads."""
+    return Log()
 
 
 class Api:
@@ -72,7 +75,7 @@ class Api:
 
 
 @pytest.fixture
-def api(tmp_path, monkeypatch):
+def api(tmp_path, monkeypatch, log):
     for module, name in ((list_watch, "_LONGEST_WAIT_S"), (list_watch, "_UNREACHABLE_WAIT_S"), (view_file, "_PAUSE_S")):
         monkeypatch.setattr(module, name, 0.01)
     monkeypatch.setattr(view_file, "REWRITE_S", 0.05)
@@ -81,7 +84,7 @@ def api(tmp_path, monkeypatch):
         str(tmp_path),
         "a",
         lambda: api,
-        LOG,
+        log,
         cluster_ips=False,
         on_change=api.news.append,
         on_local_pods=api.hints.append,
@@ -158,12 +161,12 @@ def test_the_heartbeat_returns_after_it_could_not_be_written(api, tmp_path, monk
     wait_until((tmp_path / HEARTBEAT_FILE).exists, 10, "the heartbeat returns")
 
 
-def test_the_agent_learns_the_addresses_of_the_api_servers(api, tmp_path):
+def test_the_agent_learns_the_addresses_of_the_api_servers(api, tmp_path, log):
     api.others = [service("kubernetes", clusterIPs=["10.96.0.1"], ports=[{"name": "http", "port": 443}])]
     api.slices = [endpoint_slice("kubernetes", endpoint("10.0.0.2", ""), port=6443)]
     server, folder = Mock(behind_service={}), tmp_path / "direct"
     folder.mkdir()
-    writer = view_file.ViewFile(str(folder), "a", lambda: api, LOG, cluster_ips=False, server=server)
+    writer = view_file.ViewFile(str(folder), "a", lambda: api, log, cluster_ips=False, server=server)
     writer.start()
     try:
         assert wait_until(lambda: server.behind_service, 10, "they are known") == {
@@ -173,11 +176,11 @@ def test_the_agent_learns_the_addresses_of_the_api_servers(api, tmp_path):
         writer.end()
 
 
-def test_on_request_the_nodes_are_probed_although_no_service_has_an_address(api, tmp_path):
+def test_on_request_the_nodes_are_probed_although_no_service_has_an_address(api, tmp_path, log):
     api.address, folder = "", tmp_path / "always"
     folder.mkdir()
     api.nodes = [{"metadata": {"name": "b"}, "status": {"addresses": [{"type": "InternalIP", "address": "10.0.0.2"}]}}]
-    writer = view_file.ViewFile(str(folder), "a", lambda: api, LOG, cluster_ips=False, always_probe=True)
+    writer = view_file.ViewFile(str(folder), "a", lambda: api, log, cluster_ips=False, always_probe=True)
     writer.start()
     try:
         wait_for(folder, "10.0.0.2")
