@@ -45,8 +45,6 @@ class Master:
         self._upstream = upstream
         self._began_at = member.now()
         self._predecessor_channel = upstream.channel
-        self._not_awaited = {NOWHERE, AWAY, home_at(upstream.master)}
-        """The homes that ``awaits_former_master`` ignores. A host joins them by its request."""
         self._partition = PartitionDetector(member, home_at(upstream.master))
         self._waker = Waker(member, self._partition)
         self._watched: set[bytes] = set()
@@ -100,13 +98,10 @@ class Master:
         channel = self._upstream.channel
         if self._takeover and channel and channel is self._predecessor_channel:
             return True
-        last_move_s = member.now() - self._upstream.followed_since
-        # A predecessor that had only just taken over may not have listed all former masters.
-        if last_move_s < _REQUESTS_S and member.role().has_third_member:
-            return True
-        # A client that has vanished keeps its home after that host has stopped draining.
-        may_drain = last_move_s < member.config.drain_for_s
-        return may_drain and bool(member.table.homes() - self._not_awaited - self._homes_here())
+        # The master before the predecessor may still be busy with the previous move. The list's
+        # homes do not say who drains, because a vanished client keeps its home.
+        follows_closely = member.now() < self._upstream.followed_since + _REQUESTS_S
+        return follows_closely and member.role().has_third_member
 
     def stands_in_for(self, host: bytes) -> bool:
         """Return whether this is an interim master, which has replaced ``host`` in a silence."""
@@ -173,8 +168,6 @@ class Master:
                 subscriber.channel.send(Message(Kind.SERVING))
             case Kind.DEAD:
                 self._wake_lost(message.records)
-            case Kind.DRAIN:
-                self._not_awaited.add(home_at(subscriber.peer))
             case Kind.HOME:
                 self._add_from_second_master(message.records)
             case Kind.RIVAL:

@@ -91,6 +91,13 @@ def test_the_refusals_of_a_starting_api_server_are_no_problem_and_are_retried_so
     assert "allow the agent" in cache.problem
 
 
+def test_a_refused_token_is_a_problem_at_once(api, cache):
+    cache.once()
+    api.request.side_effect = ApiError("expired", status=401)
+    cache.once()
+    assert "expired" in cache.problem
+
+
 def test_each_outage_is_reported_after_thirty_seconds(api, cache):
     delay = "the agent cannot follow things: down; check the API server, and the network path from this node"
     down = ApiError("down", status=500)

@@ -421,35 +421,22 @@ async def test_a_second_former_master_asks_only_when_it_can_send_a_packet_back_o
 
 
 @on_virtual_clock
-async def test_a_master_expects_the_request_of_an_earlier_master_that_has_not_noticed_the_move():
-    a, b, c = await draining_members(3)
-    await hand_over(a, b, c)
-    await hand_over(b, c, wait_s=2)
-    assert c.group.is_about_to_pass()
-    a.follow(c)
-    await asyncio.sleep(0.1)
-    assert not c.group.is_about_to_pass()
+async def test_a_master_waits_no_longer_than_three_seconds_for_its_busy_predecessor():
+    a, b = await draining_members()
+    a.group._member.drainer.wait_ready = partial(asyncio.sleep, 10)
+    await hand_over(a, b, wait_s=2.9)
+    assert b.group.is_about_to_pass()
+    await asyncio.sleep(0.2)
+    assert not b.group.is_about_to_pass()
 
 
 @on_virtual_clock
-async def test_a_master_expects_no_request_of_an_earlier_master_whose_time_to_drain_is_over():
+async def test_a_master_neither_awaits_nor_serves_an_earlier_master_that_has_stopped_draining():
     a, b, c = await draining_members(3)
     await hand_over(a, b, c)
     a.group._member.lasting_tasks.cancel()
-    await asyncio.sleep(DRAINING.drain_for_s)
-    await hand_over(b, c, wait_s=0.5)
-    assert c.group._member.table.homes()
-    assert not c.group.is_about_to_pass()
-
-
-@on_virtual_clock
-async def test_a_master_passes_nothing_to_a_dead_earlier_master_and_soon_stops_expecting_it():
-    a, b, c = await draining_members(3)
-    await hand_over(a, b, c)
-    a.group._member.lasting_tasks.cancel()
-    await hand_over(b, c, wait_s=0.5)
+    await hand_over(b, c, wait_s=0.9)
     assert {one.former_master for one in c.kernel.of_kind(Passed)} == set(b.role.own_addresses)
-    await asyncio.sleep(2.6)
     assert not c.group.is_about_to_pass()
 
 
