@@ -437,6 +437,7 @@ async def test_a_master_neither_awaits_nor_serves_an_earlier_master_that_has_sto
     a.group._member.lasting_tasks.cancel()
     await hand_over(b, c, wait_s=0.9)
     assert {one.former_master for one in c.kernel.of_kind(Passed)} == set(b.role.own_addresses)
+    c.role = c.role._replace(has_third_member=True)
     assert not c.group.is_about_to_pass()
 
 
