@@ -91,6 +91,16 @@ def test_the_refusals_of_a_starting_api_server_are_no_problem_and_are_retried_so
     assert "allow the agent" in cache.problem
 
 
+def test_each_start_of_an_api_server_may_refuse_for_the_whole_time(api, cache):
+    for _ in range(2):
+        api.request.side_effect = None
+        cache.once()
+        api.now += 60
+        api.request.side_effect = ApiError("no role", status=403)
+        cache.once()
+        assert cache.problem == ""
+
+
 def test_a_refused_token_is_a_problem_at_once(api, cache):
     cache.once()
     api.request.side_effect = ApiError("expired", status=401)

@@ -431,6 +431,15 @@ async def test_a_master_waits_no_longer_than_three_seconds_for_its_busy_predeces
 
 
 @on_virtual_clock
+async def test_a_master_does_not_wait_for_a_busy_predecessor_that_has_nothing_to_drain():
+    a, b = await draining_members()
+    a.kernel.commit_s = 10
+    a.role = a.role._replace(own_addresses=())
+    await hand_over(a, b, wait_s=0.5)
+    assert not b.group.is_about_to_pass()
+
+
+@on_virtual_clock
 async def test_a_master_neither_awaits_nor_serves_an_earlier_master_that_has_stopped_draining():
     a, b, c = await draining_members(3)
     await hand_over(a, b, c)
