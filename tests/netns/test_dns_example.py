@@ -234,11 +234,11 @@ def test_a_healthy_pair_stays_green_with_5_percent_packet_loss():
 @pytest.mark.acceptance
 def test_the_address_leaves_a_server_that_hides_its_dead_resolver_behind_expired_answers():
     """One dnsmasq has the cache of Pi-hole, and a second one takes the place of the Unbound behind it."""
-    (setting,) = re.findall(r"add `(.*?)` after the name", (ROOT / PAGE).read_text())
-    port = tomllib.loads(setting)["port"]
+    (setting,) = re.findall(r"ask Unbound directly: write `(.*?)`", (ROOT / PAGE).read_text())
     group = guide_group(**STEADY)
     _, upstream = group["health_checks"]
-    upstream["dns"]["port"] = port
+    upstream |= tomllib.loads(setting)
+    port = upstream["dns"]["port"]
     upstream["period"] = "1s"
     with dns_network() as lab:
         resolvers = {}
