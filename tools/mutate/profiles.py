@@ -70,7 +70,7 @@ def record(
     patterns = [f"{Path(folder).resolve()}/*" for folder in SOURCE_FOLDERS]
     tracer = coverage.Coverage(None, config_file=False, include=patterns)
     tracer.set_option("run:disable_warnings", ["no-data-collected"])
-    tracer.set_option("run:core", "ctrace")  # The default cannot tell the tests apart.
+    tracer.set_option("run:core", "ctrace")  # The default core records no contexts.
     durations = {}
     # The tests of ``in_slices`` fail without its trace function, and would be left out.
     tests_slices = items[0].path.name == "test_timers.py"

@@ -126,6 +126,7 @@ class ResourceCache(ListWatch, Generic[Summary]):
         now = time.monotonic()
         if self._refused_since is None:
             self._refused_since = now
+        # 401 refuses the token itself, which missing roles do not explain.
         may_be_starting = error.status != 401 and now - self._refused_since < _API_START_S
         if self._summaries is None or not may_be_starting:
             self._set_problem(f"{error}; allow the agent to list and watch them")
