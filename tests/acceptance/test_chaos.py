@@ -32,6 +32,15 @@ def test_random_faults_violate_no_invariant(tmp_path: Path, stop: Strike) -> Non
     assert ends == ()
 
 
+def test_a_fault_may_end_while_another_has_stopped_the_sidecar(tmp_path: Path) -> None:
+    scenery = Scenery(number=0, hosts=3, virtual_mac=True, mode="Strict", interval_s=0.2, preemption=True)
+    strikes = Strike("refuse", (0,), 0.1, 1.5, 0.5), Strike("stop", (0,), 1.2, 1.0, 0.5)
+    with Scene(scenery, tmp_path) as scene:
+        result = scene.play(Round(0, strikes), "stopped", print)
+    assert [one.message for one in result.violations] == []
+    assert result.errors == ()
+
+
 @pytest.mark.parametrize("word", FAULTS)
 def test_a_fault_of_the_master_takes_effect(tmp_path: Path, word: str) -> None:
     # An interface that has a device with a virtual MAC cannot join a bridge.

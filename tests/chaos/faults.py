@@ -5,6 +5,7 @@ import os
 import random
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -145,11 +146,18 @@ def _device(world: World, members: Sequence[Member], strike: Strike) -> list[Ste
 
     def repair() -> None:
         time.sleep(NOTICE_S)
-        if member.alive:
-            member.sidecar.request("undemote")
+        _undemote(member)
 
     is_repeated = earlier is not None and member.device_removed_at - earlier < REPEATED_S + NOTICE_S
     return [(1.0, repair)] if is_repeated and world.scenery.virtual_mac else steps
+
+
+def _undemote(member: Member) -> None:
+    """Send the request without waiting for its answer, because another fault may have stopped the sidecar."""
+    if member.alive:
+        with socket.socket(socket.AF_UNIX) as client:
+            client.connect(str(member.sidecar.socket_path))
+            client.sendall(b'{"command": "undemote"}\n')
 
 
 def _device_down(world: World, members: Sequence[Member], strike: Strike) -> list[Step]:
@@ -182,8 +190,7 @@ def _refuse(world: World, members: Sequence[Member], strike: Strike) -> list[Ste
 
     def repair() -> None:
         disable_ipv6(0)
-        if member.alive:
-            member.sidecar.request("undemote")  # or it would not preempt for a minute
+        _undemote(member)  # or it would not preempt for a minute
 
     disable_ipv6(1)
     return [(1.0, repair)]
