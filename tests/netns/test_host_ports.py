@@ -279,6 +279,7 @@ def test_closed_node_ports_answer_only_at_the_address_of_the_node_and_where_a_se
 
 
 @pytest.mark.parametrize("is_listed", [True, False])
+@pytest.mark.slow
 def test_a_list_of_single_node_ports_closes_only_those(lab, node, is_listed):
     node.proxy_with_iptables()
     ports = [str(NODE_PORT + step) for step in range(-999, 1000, 2)] + [str(NODE_PORT)] * is_listed

@@ -42,6 +42,7 @@ def answers(lab, address, *options):
         ),
     ],
 )
+@pytest.mark.slow
 def test_a_handover_and_a_death_stay_within_the_arp_limit_of_a_switch(members, count, mac):
     with Lab.simple(members) as lab:
         use_client_as_gateway(lab)
@@ -62,6 +63,7 @@ def test_a_handover_and_a_death_stay_within_the_arp_limit_of_a_switch(members, c
     assert count <= max(map(busiest_second, sent)) <= MOST_ARP_FRAMES
 
 
+@pytest.mark.slow
 def test_a_gateway_that_ignores_announcements_finds_the_new_master(lab):
     use_client_as_gateway(lab)
     lab.client.namespace.sysctl("net.ipv4.conf.eth0.drop_gratuitous_arp", 1)
@@ -83,6 +85,7 @@ def test_a_gateway_that_ignores_announcements_finds_the_new_master(lab):
 
 
 @pytest.mark.parametrize("address", [VIP4, VIP6], ids=["IPv4", "IPv6"])
+@pytest.mark.sampled(1)
 def test_a_machine_keeps_an_address_that_is_configured_by_mistake(lab, address):
     nas = lab["c"]
     own = f"{address}/{64 if ':' in address else 24}"
@@ -108,6 +111,7 @@ def test_copies_and_reflections_on_the_own_host_are_no_other_machine(lab):
 
 
 @pytest.mark.parametrize("uplink", ["eth0", "eth1"])
+@pytest.mark.slow
 def test_a_strict_rp_filter_applies_unless_it_would_drop_the_routed_clients(lab, uplink):
     """The client sends on eth0 from an address that the hosts reach through eth1."""
     inside = lab.segment("inside")

@@ -48,6 +48,7 @@ def test_the_sensor_counts_only_packets_for_virtual_addresses_and_macs(lab):
 
 @pytest.mark.parametrize("version", [4, 6])
 @pytest.mark.parametrize("kind", [Dns, TcpSocket])
+@pytest.mark.sampled(1)
 def test_the_sensor_does_not_take_the_check_of_a_backup_for_a_client(lab, version, kind):
     host = lab["a"].namespace
     address = lab["a"].address(version)

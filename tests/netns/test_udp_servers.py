@@ -72,6 +72,7 @@ def add_far_client(lab):
 
 
 @pytest.mark.parametrize("virtual_mac", [True, False])
+@pytest.mark.sampled(1)
 def test_a_server_on_all_addresses_replies_from_the_one_that_was_asked(lab, virtual_mac):
     far = add_far_client(lab)
     settings = group(addresses=[VIP4, SECOND_VIP, VIP6], udp_reply_ports=[PORT], virtual_mac=virtual_mac, **STEADY)
@@ -137,6 +138,7 @@ class Runtime:
 
 
 @pytest.mark.parametrize("is_forgotten", [True, False], ids=["untranslated", "translated to the old one"])
+@pytest.mark.slow
 def test_a_client_that_keeps_its_port_reaches_the_new_container(lab, is_forgotten):
     runtime = Runtime(lab)
     runtime.change("-A", 2)
@@ -158,6 +160,7 @@ def test_a_client_that_keeps_its_port_reaches_the_new_container(lab, is_forgotte
             wait_until(is_answered, WAIT_S, "the new container answers")
 
 
+@pytest.mark.slow
 def test_other_transactions_do_not_keep_a_client_from_a_new_container(lab):
     runtime = Runtime(lab)
     Sidecar(lab, lab["a"], [group(**STEADY)]).start().wait_state("MASTER")
@@ -191,7 +194,7 @@ OTHER_CHANGES = {
 
 
 @pytest.mark.parametrize("change", OTHER_CHANGES)
-@pytest.mark.sampled(2)
+@pytest.mark.sampled(1)
 def test_other_changes_leave_a_working_flow_alone(lab, change):
     runtime = Runtime(lab)
     runtime.change("-A", 2)

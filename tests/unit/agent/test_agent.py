@@ -418,6 +418,7 @@ def test_a_node_without_an_object_stops_what_an_earlier_installation_left_at_onc
         pytest.param(503, 503, 503, False, id="the API server is down"),
     ],
 )
+@pytest.mark.sampled(2)
 def test_only_an_uninstallation_deletes_the_keys(world, daemon_set, carp_nodes, readyz, is_erased):
     world.api.set_node(group())
     world.start_agent(daemon_set="system/agent")

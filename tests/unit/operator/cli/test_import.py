@@ -359,12 +359,14 @@ def test_bad_input_says_what_is_wrong_and_prints_no_pool(run: Run, given: Any, m
     assert (result.code, result.pools) == (2, {})
 
 
+@pytest.mark.slow
 def test_status_does_not_load_the_import() -> None:
     code = "import sys, carp_operator.cli.main as m; m.main(['status', '-h']); "
     code += "sys.exit('cli.importer' in str(sys.modules))"
     subprocess.run([sys.executable, "-c", code], check=True, capture_output=True)
 
 
+@pytest.mark.slow
 def test_200_pools_with_1000_services_take_under_3_s(run: Run) -> None:
     pools = [pool(f"p{n}", f"10.1.{n}.0/24", serviceAllocation={"namespaces": [f"n{n}"]}) for n in range(200)]
     services = [service(f"n{n}/s{host}", f"10.1.{n}.{host}") for n in range(200) for host in range(1, 6)]

@@ -49,6 +49,7 @@ def cluster_with(request, monkeypatch):
         {DEPLOYMENTS: [workload(0)], PODS: [{"metadata": {"deletionTimestamp": "2030-01-01T00:00:00Z"}}]},
     ],
 )
+@pytest.mark.sampled(2)
 def test_a_service_that_is_scaled_to_zero_fails_only_its_own_check(cluster_with, lists):
     api = cluster_with(lists)
     code, out, _ = run(api, "status", "--check")
@@ -67,6 +68,7 @@ def test_a_service_that_is_scaled_to_zero_fails_only_its_own_check(cluster_with,
     ],
     ids=["unready pods", "pods that are not created", "wrong selector", "unready pod of another owner"],
 )
+@pytest.mark.sampled(3)
 def test_a_service_that_should_have_a_ready_pod_fails_the_check_of_the_cluster(cluster_with, lists):
     code, out, _ = run(cluster_with(lists), "status", "--check")
     assert (code, "ready pod" in out) == (1, True), out

@@ -45,6 +45,7 @@ def test_a_global_prefix_is_used_and_the_status_says_why_a_unique_local_one_is_n
 
 @pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("new, is_deprecated", [(B, True), (B, False), (C, False)])
+@pytest.mark.sampled(2)
 def test_each_address_keeps_its_suffix_and_the_old_one_answers_while_its_prefix_is_valid(
     world, new, is_deprecated, restarts
 ):

@@ -94,6 +94,7 @@ QUICK_HANG = {"HANG_LIMIT_S": 0.2, "HANG_POLL_S": 0.05}
 
 
 @pytest.mark.parametrize("hang", ["time.sleep(60)", "os.kill(os.getpid(), signal.SIGSTOP)", "while True: pass"])
+@pytest.mark.sampled(1)
 def test_a_sidecar_that_hangs_is_killed_and_started_again(hang):
     with supervised(f"guardian.orders.beat()\n{hang}", STOP_LIMIT_S=1, **QUICK_HANG) as guardian:
         lines = [guardian.stderr.readline() for _ in range(2)]

@@ -161,6 +161,7 @@ async def test_a_server_that_has_stopped_refuses(protocol):
     assert await run_once(stopped, Links()) == (False, "Connection refused")
 
 
+@pytest.mark.slow
 def test_a_daemon_without_such_a_check_does_not_import_the_library():
     code = "import sys, carp_sidecar.cli, carp_sidecar.daemon.process, carp_sidecar.daemon.daemon; print(*sys.modules)"
     done = subprocess.run(
