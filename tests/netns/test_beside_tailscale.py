@@ -16,6 +16,7 @@ TAILSCALE = (
 )
 
 
+@pytest.mark.slow
 def test_clients_behind_the_router_reach_a_group_on_the_eighth_interface(lab):
     build_with_index(lab, 8)
     node = lab["a"]

@@ -38,6 +38,7 @@ def lasting_conditions(node):
 # ---- from the sidecar to the agent ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_failing_check_and_a_refused_entry(pod):
     check = {"name": "web", "tcpSocket": {"host": "127.0.0.1", "port": 81}, "period": "500ms", "failureThreshold": 1}
     pod.configure(healthChecks=[check])

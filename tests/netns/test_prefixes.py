@@ -40,6 +40,7 @@ def wait_addresses(member, *expected):
 
 
 @both_macs
+@pytest.mark.slow
 def test_the_prefix_length_moves_with_the_address(lab, virtual_mac):
     a, b = (Sidecar(lab, lab[name], [guests(virtual_mac=virtual_mac)]) for name in "ab")
     a.start().wait_state("MASTER", 30)

@@ -194,7 +194,7 @@ OTHER_CHANGES = {
 
 
 @pytest.mark.parametrize("change", OTHER_CHANGES)
-@pytest.mark.sampled(1)
+@pytest.mark.slow
 def test_other_changes_leave_a_working_flow_alone(lab, change):
     runtime = Runtime(lab)
     runtime.change("-A", 2)

@@ -68,6 +68,7 @@ def test_a_runtime_takes_a_name_without_a_registry_for_one_of_docker_hub():
     assert full_name("kubecarp", "1.2.3") == "docker.io/library/kubecarp:1.2.3"
 
 
+@pytest.mark.slow
 def test_pages_examples_and_chart_name_no_other_image(fork):
     image = re.compile(
         r"(?<![\w./-])[\w./-]*(?<!charts/)kubecarp(?=:\d)|(?:repository[:=]|newName:) ?([\w./-]*kubecarp)\b"

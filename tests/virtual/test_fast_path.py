@@ -107,6 +107,7 @@ def play(directory, seed):
 
 
 @pytest.mark.parametrize("seed", [1, 0, *range(2, max(len(_EXTRAS), len(random_faults.SEEDS)))])
+@pytest.mark.slow
 def test_the_short_way_changes_nothing_under_random_faults(tmp_path, taken, seed):
     taken.closed_on = "abc"
     ordinary = play(tmp_path / "ordinary", seed)
