@@ -326,7 +326,7 @@ def test_the_requests_do_not_depend_on_the_size_of_the_cluster(monkeypatch):
         paths_asked = []
         monkeypatch.setattr(api, "_check", paths_asked.append)
         shown(api)
-        return paths_asked
+        return sorted(paths_asked)  # The plugin sends them from several threads.
 
     more = [f"other-{number}" for number in range(100)]
     large = after_a_death(*map(node, more), *map(carp_node, more), names=["web", *more])
