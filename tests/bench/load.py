@@ -5,7 +5,7 @@ pods       an idle pod in a real cluster, beside MetalLB (idle-pods.md)
 typical    all programs of three idle nodes with ten Services, beside the last release and MetalLB (typical-cluster.md)
 traffic    connections and requests, beside keepalived and a static address (data-path.md)
 idle       idle nodes and hosts, at the same time as the last release (side-by-side.json)
-deaths     the outage after a death, in the same way
+deaths     the failover after a death, in the same way
 takeovers  the last of 100 addresses after a death, and the groups that two backups take over, in the same way
 pauses     the groups that move in a short pause, beside the last release on the virtual clock
 full       false takeovers on nodes whose processors are fully used
@@ -200,7 +200,7 @@ def main() -> int:
         default=idle_pods.CONTENDERS,
         help="for pods and typical",
     )
-    parser.add_argument("--rest", type=float, default=0.0, help="for the part typical: the seconds before a death")
+    parser.add_argument("--rest", type=float, default=0.0, help="for typical and deaths: the seconds before a death")
     parser.add_argument("--quick", action="store_true", help="of hosts, only pairs at the default interval")
     parser.add_argument("--deaths", type=int, default=many_takeovers.DEATHS, help="for the part takeovers")
     parser.add_argument("--services", type=int, default=side_by_side.FULL_SERVICES, help="for the part full")
@@ -216,7 +216,7 @@ def main() -> int:
     beside_release = {
         "traffic": data_path.run,
         "idle": side_by_side.idle,
-        "deaths": side_by_side.deaths,
+        "deaths": partial(side_by_side.deaths, rest_s=asked.rest),
         "takeovers": partial(many_takeovers.run, deaths=asked.deaths),
         "pauses": side_by_side.pauses,
     }

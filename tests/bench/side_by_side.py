@@ -22,6 +22,7 @@ from bench.web_sites import Hosts, debian_program
 from lab.clusters.processor_time import memory_mb, used_s
 from lab.hosts.sidecar import SOURCES, VIP4
 from lab.released import LAST_VERSION
+from lab.traffic.capture import Capture
 from lab.traffic.prober import Prober
 
 _IDLE = {
@@ -82,15 +83,23 @@ def _used_s(site):
     return {part: used_s(pids) / len(site.sidecars) for part, pids in parts.items()}
 
 
-def deaths(released):
-    """Cut a master off again and again, and measure the outage that pings see."""
+def deaths(released, rest_s=0.0):
+    """Cut a master off again and again, and measure when pings are answered again. The first death follows ``rest_s``.
+
+    The time counts from the master's last advert. The outage itself varies by a whole interval, which would hide a
+    difference between the releases.
+    """
     with both(LocalServices, 1, released) as single, both(LocalServices, 20, released) as many:
         sites = [*single.values(), *many.values()]
         outages = {site: [] for site in sites}
+        for _ in range(math.ceil(rest_s)):
+            time.sleep(1)
+            for site in sites:
+                site.play_agents()
         for _ in range(_DEATHS):
             time.sleep(_NEW_MASTER_S)
             for site in random.sample(sites, len(sites)):
-                outages[site].append(round(_outage_ms(site.lab)))
+                outages[site].append(round(_failover_ms(site.lab)))
             print(*(ms[-1] for ms in outages.values()), "ms", flush=True)
             time.sleep(_DEAD_S)
             for site in sites:
@@ -99,19 +108,24 @@ def deaths(released):
                 site.prepare()
     for title, pair in (("one group", single), ("20 groups", many)):
         figures = {
-            name: {"median": median(outages[site]), "longest": max(outages[site])} for name, site in pair.items()
+            name: {"first": outages[site][0], "median": median(outages[site]), "longest": max(outages[site])}
+            for name, site in pair.items()
         }
-        report(f"ms after a death, {title}", figures)
+        report(f"ms from the last advert to the first answer, {title}", figures)
 
 
-def _outage_ms(lab):
-    with Prober(lab.client, VIP4, every_ms=4.0) as prober:
+def _failover_ms(lab):
+    with Capture(lab.client.namespace, "eth0") as capture, Prober(lab.client, VIP4, every_ms=4.0) as prober:
         prober.wait_answering()
-        time.sleep(0.2 * random.random())  # The death comes at any moment between two adverts.
+        time.sleep(0.2 + 0.2 * random.random())  # The death comes at any moment between two adverts.
         lab.cut(lab["a"])
         time.sleep(0.5)
         prober.wait_answering()
-        return prober.stop().longest_ms
+        pings = prober.stop()
+    last_adverts_s = {one.vhid: one.frame.time_s for one in capture.adverts() if one.source == lab["a"].address()}
+    last_advert_s = min(last_adverts_s.values())  # The group that falls silent first reveals the death.
+    outage = max(pings.outages, key=lambda one: one.duration_ms)
+    return 1000 * (pings.started_s - last_advert_s) + outage.start_ms + outage.duration_ms
 
 
 def pauses(released):
