@@ -440,6 +440,16 @@ async def test_a_master_does_not_wait_for_a_busy_predecessor_that_has_nothing_to
 
 
 @on_virtual_clock
+async def test_an_interim_master_does_not_wait_for_its_busy_kernel_before_it_leaves():
+    a, _ = await draining_members(config=CONFIG)
+    a.kernel.commit_s = 10
+    drainer = a.group._member.drainer
+    drainer.step_down(a.role, is_planned=False, is_interim=True)
+    assert drainer.keeps(VIP4.packed)
+    await asyncio.wait_for(drainer.wait_ready(), 0.01)
+
+
+@on_virtual_clock
 async def test_a_master_neither_awaits_nor_serves_an_earlier_master_that_has_stopped_draining():
     a, b, c = await draining_members(3)
     await hand_over(a, b, c)
@@ -623,6 +633,20 @@ async def test_a_master_that_has_just_started_deletes_the_entries_that_its_prede
     b.kernel.without_socket = {POD: entry(POD, is_liberal=True, container=bytes(4))}
     await hand_over(a, b, wait_s=1)
     assert (b.kernel.without_socket, status(a, "connections", "reset")) == ({}, (4, 0))
+
+
+@on_virtual_clock
+async def test_a_former_master_claims_its_connections_only_once_the_master_has_accepted_it():
+    a, b = await draining_members()
+    b.kernel.without_socket = {POD: entry(POD, is_liberal=True, container=bytes(4))}
+    from_backup, receive = b.group.from_backup, b.group._member.drainer.receive
+    # The request can come on the connection that the master had opened as a backup, but claims cannot.
+    b.group.from_backup = lambda channel, message: message.kind is Kind.DRAIN and receive(message, channel.send)
+    b.group.subscribed = partial(asyncio.get_running_loop().call_later, 0.7, b.group.subscribed)
+    await hand_over(a, b, wait_s=0.7)
+    b.group.from_backup = from_backup
+    await asyncio.sleep(5)
+    assert b.kernel.without_socket == {}
 
 
 @on_virtual_clock
