@@ -1,4 +1,4 @@
-"""Compares idling and the outage after a death with the last release, and runs the sidecars on full nodes.
+"""Compares idling and the failover after a death with the last release, and runs the sidecars on full nodes.
 
 These are the parts ``idle``, ``deaths``, ``pauses`` and ``full`` of ``make bench-costs``. Both releases run at the same
 time, because the speed of a virtual machine drifts. Writes build/bench/side-by-side.json and full-NODE.log.
@@ -38,6 +38,7 @@ _NEW_MASTER_S = 6.0
 _DEAD_S = 3.0
 """A master that is back sooner returns, and its backups then wait longer the next time."""
 _DEATHS = 30
+_RENEW_S = 10
 FULL_S = 600
 FULL_SERVICES = 40
 _REQUESTS = {"sidecar": 100, "detour": 25}
@@ -83,6 +84,14 @@ def _used_s(site):
     return {part: used_s(pids) / len(site.sidecars) for part, pids in parts.items()}
 
 
+def _wait(sites, seconds):
+    """Let time pass, and renew the agents' reports meanwhile, because a detour stops using an old view."""
+    for _ in range(int(seconds // _RENEW_S)):
+        time.sleep(_RENEW_S)
+        for site in sites:
+            site.play_agents()
+
+
 def deaths(released, rest_s=0.0):
     """Cut a master off again and again, and measure when pings are answered again. The first death follows ``rest_s``.
 
@@ -91,16 +100,13 @@ def deaths(released, rest_s=0.0):
     """
     with both(LocalServices, 1, released) as single, both(LocalServices, 20, released) as many:
         sites = [*single.values(), *many.values()]
-        outages = {site: [] for site in sites}
-        for _ in range(math.ceil(rest_s)):
-            time.sleep(1)
-            for site in sites:
-                site.play_agents()
+        failovers = {site: [] for site in sites}
+        _wait(sites, rest_s)
         for _ in range(_DEATHS):
             time.sleep(_NEW_MASTER_S)
             for site in random.sample(sites, len(sites)):
-                outages[site].append(round(_failover_ms(site.lab)))
-            print(*(ms[-1] for ms in outages.values()), "ms", flush=True)
+                failovers[site].append(round(_failover_ms(site.lab)))
+            print(*(ms[-1] for ms in failovers.values()), "ms", flush=True)
             time.sleep(_DEAD_S)
             for site in sites:
                 site.lab.heal(site.lab["a"])
@@ -108,16 +114,18 @@ def deaths(released, rest_s=0.0):
                 site.prepare()
     for title, pair in (("one group", single), ("20 groups", many)):
         figures = {
-            name: {"first": outages[site][0], "median": median(outages[site]), "longest": max(outages[site])}
+            name: {"first": failovers[site][0], "median": median(failovers[site]), "longest": max(failovers[site])}
             for name, site in pair.items()
         }
         report(f"ms from the last advert to the first answer, {title}", figures)
 
 
 def _failover_ms(lab):
+    """Cut host a off, and return the time from its last advert to the end of the client's outage."""
     with Capture(lab.client.namespace, "eth0") as capture, Prober(lab.client, VIP4, every_ms=4.0) as prober:
         prober.wait_answering()
-        time.sleep(0.2 + 0.2 * random.random())  # The death comes at any moment between two adverts.
+        # The capture needs one advert of each group. The death then comes at any moment between two adverts.
+        time.sleep(0.2 + 0.2 * random.random())
         lab.cut(lab["a"])
         time.sleep(0.5)
         prober.wait_answering()
@@ -166,9 +174,7 @@ def full(services=FULL_SERVICES, seconds=FULL_S):
         flags = ["-t1", "-c100", f"-d{seconds}s", f"-s{script}", "-HConnection: close", f"http://{VIP4}/"]
         log = lab.directory / "wrk.log"
         wrk = lab.client.namespace.start([*debian_program("usr/bin/wrk"), *flags], log)
-        for _ in range(seconds // 10):
-            time.sleep(10)
-            site.play_agents()
+        _wait([site], seconds)
         wrk.wait(30)
         figures = {
             "changes of state": dict(site.transitions() - before),
