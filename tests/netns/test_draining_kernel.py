@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 import re
 import socket
 import tracemalloc
@@ -17,6 +18,7 @@ from carp_sidecar.clients.draining import census, entries, routes, rules, stale
 from carp_sidecar.clients.draining import kernel as kernel_module
 from carp_sidecar.clients.draining.kernel import DrainKernel
 from carp_sidecar.clients.draining.state import Passed, Served, Tracked
+from carp_sidecar.clients.kernel.tickles import send_tickles
 from lab.hosts.hands import until
 
 pytestmark = pytest.mark.needs("netns", "ip", "nft")
@@ -65,6 +67,7 @@ table %(ip)s t {
     tcp flags syn tcp flags ack %(ip)s daddr @passed ct status assured ct expiration <= 2m ct label set 119
     ct direction reply ct label 119 goto unknown
   }
+  chain tickles { type filter hook output priority -310; meta priority ca7b:0 notrack; }
   set accepted { type %(type)s . inet_service . %(type)s . inet_service; size 65536; flags dynamic,timeout; }
   chain sent {
     type filter hook output priority -180
@@ -248,6 +251,47 @@ def test_rules_that_another_program_removes_return_and_intact_ones_stay(lab):
         before = lab["a"].namespace.run("nft", "-a", "list", "table", "ip", "t")
         await reach(kernel, served(), Tracked((packed("fd77::1:1"),)))
         assert lab["a"].namespace.run("nft", "-a", "list", "table", "ip", "t") == before
+
+    with_kernel(lab["a"], work)
+
+
+def test_lost_rules_count_as_restored_only_when_both_families_have_them(lab, monkeypatch):
+    build = rules.build
+
+    async def work(kernel):
+        during_writes = []
+
+        def note_and_build(*arguments):
+            during_writes.append(kernel.restored_at)
+            return build(*arguments)
+
+        await reach(kernel, *(Passed((packed(one["vip"]),), packed(one["host"])) for one in WORDS.values()))
+        written = ruleset(lab["a"])
+        assert kernel.restored_at == -math.inf
+        monkeypatch.setattr(rules, "build", note_and_build)
+        lab["a"].namespace.run("nft", "flush ruleset")
+        kernel.review_tables()
+        await until(lambda: math.isfinite(kernel.restored_at))
+        assert (during_writes, ruleset(lab["a"])) == ([math.inf, math.inf], written)
+
+    with_kernel(lab["a"], work)
+
+
+@pytest.mark.parametrize("version", WORDS)
+def test_a_tickle_makes_no_connection_known_to_a_master_that_has_only_the_rules_of_draining(lab, version):
+    vip = packed(lab["a"].address(version))
+    silent_client = packed({4: "10.77.0.77", 6: "fd77::77"}[version])
+
+    def tickle(port, **options):
+        key = silent_client + vip + port.to_bytes(2) + (80).to_bytes(2)
+        send_tickles([(key, bytes(range(8)))], 0, with_syn=False, **options)
+
+    async def work(kernel):
+        await reach(kernel, Passed((vip,), packed(WORDS[version]["host"])))
+        tickle(40000)
+        tickle(40001, tracked=True)
+        listed = lab["a"].namespace.run("conntrack", "-L", "-f", f"ipv{version}", "-p", "tcp")
+        assert re.findall(r"sport=80 dport=(\d+)", listed) == ["40001"]
 
     with_kernel(lab["a"], work)
 

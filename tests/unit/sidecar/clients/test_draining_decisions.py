@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import math
 import threading
 from concurrent.futures import Executor, Future
 from dataclasses import replace
@@ -44,7 +45,7 @@ class Kernel:
     """The kernel and the census of one member. A probe returns if the master passes packets, and the path works."""
 
     problem = ""
-    losses = 0
+    restored_at = -math.inf
 
     def __init__(self, member, network):
         self.desired = {}
@@ -212,12 +213,42 @@ async def test_a_master_that_has_lost_its_rules_wakes_the_clients_only_once():
     a, b = await draining_members()
     await hand_over(a, b)
     b.tickles.clear()
-    b.kernel.losses += 1
+    b.kernel.restored_at = asyncio.get_running_loop().time()
     await asyncio.sleep(5)
     assert b.woken == {V4, V6, POD}
     b.tickles.clear()
     await asyncio.sleep(5)
     assert (b.woken, status(a, "state")) == (set(), ("Draining",))
+
+
+@on_virtual_clock
+async def test_no_client_is_woken_while_the_rules_are_missing_or_a_firewall_keeps_flushing_them():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    b.tickles.clear()
+    for _ in range(10):
+        b.kernel.restored_at = math.inf
+        await asyncio.sleep(1)
+        b.kernel.restored_at = asyncio.get_running_loop().time()
+        await asyncio.sleep(0.45)
+    assert b.woken == set()
+    await asyncio.sleep(0.5)
+    assert (b.woken, status(a, "reset")) == ({V4, V6, POD}, (0,))
+
+
+@on_virtual_clock
+async def test_a_reset_by_a_client_counts_from_the_loss_of_the_rules_until_all_have_replied():
+    a, b = await draining_members()
+    await hand_over(a, b)
+    b.kernel.restored_at = math.inf
+    b.group.observe([(V4, CLOSED)])
+    await asyncio.sleep(1)
+    assert status(a, "reset") == (1,)
+    b.kernel.restored_at = asyncio.get_running_loop().time()
+    await asyncio.sleep(5)
+    b.group.observe([(V6, CLOSED)])
+    await asyncio.sleep(1)
+    assert status(a, "reset") == (1,)
 
 
 @on_virtual_clock
