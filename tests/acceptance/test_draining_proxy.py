@@ -64,7 +64,7 @@ class Request(NamedTuple):
     result: int | str
 
 
-def start_proxies(lab, options):
+def start_proxies(lab, options, **check):
     lab["c"].namespace.start([sys.executable, "-IS", "-c", BACKEND], lab.directory / "backend.log")
     wait_listening(lab["c"], 8081)
     (file := lab.directory / "haproxy.cfg").write_text(HAPROXY.format(options=options))
@@ -73,7 +73,7 @@ def start_proxies(lab, options):
         lab[name].namespace.sysctl("net.ipv4.ip_nonlocal_bind", 1)
         lab[name].namespace.start(command, lab.directory / "haproxy.log")
         wait_listening(lab[name], 8080)
-    members = start(lab, addresses=[VIP4], health_checks=[CHECK], **PATIENT)
+    members = start(lab, addresses=[VIP4], health_checks=[CHECK | check], **PATIENT)
     for member in members:
         member.wait_for(lambda status: status["health_checks"][0]["passing"], "is healthy")
     return members
@@ -124,15 +124,15 @@ def test_a_proxy_that_connects_from_the_virtual_ip_keeps_working(lab):
 
 
 @pytest.mark.timing
-def test_each_client_of_a_sick_host_gets_one_reset_after_its_check_has_failed(lab):
-    a, b = start_proxies(lab, "check")
+def test_each_client_of_a_sick_host_gets_one_reset_after_a_check_has_excluded_it(lab):
+    a, b = start_proxies(lab, "check", demotion="Exclude")
     with browsers(lab) as requests:
         lab["c"].namespace.run("nft", LOSE_BACKEND)
         hand_over(a, b)
         a.wait_for(lambda status: not status["health_checks"][0]["passing"], "the check fails", 30)
         failed_at = time.monotonic()
         time.sleep(10)
-    wait_draining(a, "Idle", reset=CLIENTS, reason="the health check haproxy failed")
+    wait_draining(a, "Idle", reset=CLIENTS, reason="the health check haproxy excluded this host")
     errors = Counter(one.result for one in requests if one.result != 200 and one.began_at + one.took_s > failed_at)
     print(f"after the check had failed: {dict(errors)}")
     assert sum(one.result == "reset" for one in requests) == CLIENTS
