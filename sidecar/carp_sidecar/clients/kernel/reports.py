@@ -171,6 +171,7 @@ class Reports:
         self._keeper: asyncio.Task[None] | None = None
         self._is_closing = False
         self._is_damaged = False
+        self._is_urgent = False
         self._socket: socket.socket | None = None
         self._socket_group = 0
         self._buffer = memoryview(bytearray(2 * _BATCH_BYTES))
@@ -190,9 +191,13 @@ class Reports:
         if self._keeper is None or self._keeper.done():
             self._keeper = self._tasks.create(self._keep())
 
-    def review(self, *, is_damaged: bool = False) -> None:
-        """Check the table. Pass ``is_damaged`` if another program has certainly changed it."""
+    def review(self, *, is_damaged: bool = False, is_urgent: bool = False) -> None:
+        """Check the table. Pass ``is_damaged`` if another program has certainly changed it.
+
+        An urgent check does not wait for the pause after the previous one.
+        """
         self._is_damaged |= is_damaged
+        self._is_urgent |= is_urgent
         self._changed.set()
 
     async def close(self) -> None:
@@ -208,6 +213,7 @@ class Reports:
         """Keep the socket and the table up to date, until ``close``."""
         while True:
             self._changed.clear()
+            self._is_urgent = False
             is_last = self._is_closing
             try:
                 await self._reconcile(self._addresses, self._log_group)
@@ -221,7 +227,7 @@ class Reports:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_RETRY_S if self.problem else None):
                     await self._changed.wait()
-            if not self._is_closing:
+            if not (self._is_closing or self._is_urgent):
                 await asyncio.sleep(rests_until - self._loop.time())
 
     async def _reconcile(self, addresses: frozenset[bytes], log_group: int) -> None:
