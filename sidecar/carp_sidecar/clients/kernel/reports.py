@@ -194,7 +194,7 @@ class Reports:
     def review(self, *, is_damaged: bool = False, is_urgent: bool = False) -> None:
         """Check the table. Pass ``is_damaged`` if another program has certainly changed it.
 
-        An urgent check does not wait for the pause after the previous one.
+        An urgent check skips the pause after the previous one, unless that pause has begun.
         """
         self._is_damaged |= is_damaged
         self._is_urgent |= is_urgent
