@@ -233,7 +233,7 @@ class KernelWithOneSocket:
     """Stands for all IO of the draining. Each probe returns."""
 
     problem = ""
-    losses = 0
+    restored_at = -math.inf
 
     def __init__(self):
         self.sockets = {ip_address("10.77.0.200").packed + ip_address(VIP4).packed + bytes(4): b"handle"}
