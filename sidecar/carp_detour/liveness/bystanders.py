@@ -39,6 +39,7 @@ class Bystanders:
         self._probes = NeighborProbes()
         self._known: dict[str, int] = {}
         """The device of each bystander, by its address. The first ones are asked next."""
+        self._last_found: dict[str, int] = {}
         self.list_at = 0.0
         """When ``step`` has to run again while this node is not alone."""
         self._ask_at = 0.0
@@ -84,7 +85,9 @@ class Bystanders:
         with contextlib.suppress(OSError, ValueError):
             gateways = _gateways()
             found = dict(islice(_candidates(view, gateways), _MAX_BYSTANDERS))
-            self._known = self._known | found if keeps_old else found
+            # The carrier may be gone already, although no node has been missed yet.
+            self._known = self._known | found if keeps_old else found or self._last_found
+            self._last_found = dict(found)
             self._has_gateway = any(str(ip_address(one)) in self._known for _, one in gateways)
 
 
