@@ -2,6 +2,7 @@
 
 import pytest
 
+from carp_common.documents import detour_view
 from chaos.connections.compare import play_all
 from chaos.connections.plan import Plan, Step
 from chaos.connections.play import play_round
@@ -64,7 +65,10 @@ def test_a_death_after_a_drain_resets_the_lost_connections_and_no_others(tmp_pat
     ],
     ids=["listener", "never", "affinity", "gateway", "short absence"],
 )
-def test_a_round_finds_the_fault_of_0_4_0(tmp_path, setup, step, violation):
+def test_a_round_finds_the_fault_of_0_4_0(tmp_path, monkeypatch, setup, step, violation):
+    encode = detour_view.encode
+    # That detour refuses a view with the limits of the groups.
+    monkeypatch.setattr(detour_view, "encode", lambda view: encode(view._replace(reset_after=())))
     plan = Plan(0, setup, (step,), preemption=True)
     result = play_round(plan, tmp_path, unpack(VERSION_0_4_0, tmp_path) / "sidecar")
     assert any(message.startswith(violation) for message in result["violations"]), result
