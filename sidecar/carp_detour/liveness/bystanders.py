@@ -40,6 +40,7 @@ class Bystanders:
         self._known: dict[str, int] = {}
         """The device of each bystander, by its address. The first ones are asked next."""
         self._last_found: dict[str, int] = {}
+        """The bystanders that the kernel had at the last listing while other nodes answered."""
         self.list_at = 0.0
         """When ``step`` has to run again while this node is not alone."""
         self._ask_at = 0.0
@@ -54,7 +55,8 @@ class Bystanders:
         self.has_asked = is_alone and now >= self._ask_at
         if self.has_asked or now >= self.list_at:
             self._list(view, keeps_old=is_alone)
-            self.list_at = now + (_LIST_WITH_GATEWAY_S if self._has_gateway else _LIST_S)
+            is_lasting = self._has_gateway and self._last_found
+            self.list_at = now + (_LIST_WITH_GATEWAY_S if is_lasting else _LIST_S)
         if not is_alone:
             self._probes.close()
             self._alone_since = math.inf
@@ -85,9 +87,11 @@ class Bystanders:
         with contextlib.suppress(OSError, ValueError):
             gateways = _gateways()
             found = dict(islice(_candidates(view, gateways), _MAX_BYSTANDERS))
-            # The carrier may be gone already, although no node has been missed yet.
-            self._known = self._known | found if keeps_old else found or self._last_found
-            self._last_found = dict(found)
+            if keeps_old:
+                self._known = self._known | found
+            else:  # The carrier may be gone already, although no node has been missed yet.
+                self._known = found or self._last_found
+                self._last_found = dict(found)
             self._has_gateway = any(str(ip_address(one)) in self._known for _, one in gateways)
 
 

@@ -18,7 +18,7 @@ no reply to a neighbor probe such as ARP, which firewalls let through. A group c
 If most hosts fall silent together, the fault is probably on this node, so they are ``OUT_OF_REACH``
 and not dead. The timeouts run only while this node has contact with the network, and that time is
 how long a host has been *away*. So a restart of the switch, or a fault of this node's own port,
-ends no connection however long it lasts.
+ends no connection, unless it outlasts the doubt that ``bystanders.py`` allows.
 
 The kernel of a host answers pings, so a host whose kubelet or kubecarp pod has died still counts as
 alive. Pings prove nothing about a host that has never answered one, so that host is left to
