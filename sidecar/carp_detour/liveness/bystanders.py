@@ -51,10 +51,16 @@ class Bystanders:
         """Whether the last step has sent a probe."""
 
     def step(self, view: View, now: float, *, is_alone: bool) -> bool:
-        """Probe if this node ``is_alone``, and return whether it has contact with the network."""
+        """Probe if this node ``is_alone``, and return whether it has contact with the network.
+
+        The bystanders are listed while other nodes still answer, because a lost carrier empties the
+        kernel's neighbor table. If none of them answers for long, that counts as contact too, so
+        that the clients of dead nodes are reset in the end.
+        """
         self.has_asked = is_alone and now >= self._ask_at
         if self.has_asked or now >= self.list_at:
             self._list(view, keeps_old=is_alone)
+            # A gateway that is only remembered may have left, so look again soon.
             is_lasting = self._has_gateway and self._last_found
             self.list_at = now + (_LIST_WITH_GATEWAY_S if is_lasting else _LIST_S)
         if not is_alone:
