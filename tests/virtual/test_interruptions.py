@@ -41,6 +41,30 @@ def test_a_master_that_returns_too_late_stays_a_backup(world, fault):
     assert world.watch(4) == ["b"]
 
 
+BREAKAGES = {
+    "no ARP": lambda kernel: kernel.sysctls.update({"ipv4/conf/all/arp_ignore": 8}),
+    "no default route": lambda kernel: kernel.default_routes.clear(),
+}
+
+
+@pytest.mark.parametrize("breakage", BREAKAGES)
+@pytest.mark.parametrize("hang_s", [1, 3.02])
+@pytest.mark.parametrize("phase_s", [0, 1.2, 2.4])
+def test_a_master_whose_host_broke_while_its_sidecar_hung_gives_way_at_once(world, breakage, hang_s, phase_s):
+    for host in world.add_hosts(2):
+        host.kernel.default_routes.add("eth0")
+        host.configure(group(advskew=host.number * 50, mac_address="Interface", advertisement_interval="200ms"))
+    a, _ = world.start_in_order(*world.hosts)
+    world.run(31 + phase_s)  # The phase is that of the periodic poll.
+    a.wait_for_advert()
+    a.freeze()
+    world.run(hang_s)
+    BREAKAGES[breakage](a.kernel)
+    a.thaw()
+    world.run(0.1)
+    assert (world.masters(), world.watch(4)) == ("b", ["b"])
+
+
 @pytest.mark.parametrize("fault", ["pause", "carrier"])
 def test_a_master_returns_at_once_although_its_preemption_has_a_delay(world, fault):
     a, b = start(world, preemption={"enabled": True, "delay": "10m"})
