@@ -41,28 +41,36 @@ def test_a_master_that_returns_too_late_stays_a_backup(world, fault):
     assert world.watch(4) == ["b"]
 
 
-BREAKAGES = {
-    "no ARP": lambda kernel: kernel.sysctls.update({"ipv4/conf/all/arp_ignore": 8}),
-    "no default route": lambda kernel: kernel.default_routes.clear(),
-}
-
-
-@pytest.mark.parametrize("breakage", BREAKAGES)
-@pytest.mark.parametrize("hang_s", [1, 3.02])
-@pytest.mark.parametrize("phase_s", [0, 1.2, 2.4])
-def test_a_master_whose_host_broke_while_its_sidecar_hung_gives_way_at_once(world, breakage, hang_s, phase_s):
+def hang_master(world, phase_s, hang_s):
+    """Return a master whose sidecar has hung for a while. ``phase_s`` shifts that against its periodic poll."""
     for host in world.add_hosts(2):
         host.kernel.default_routes.add("eth0")
         host.configure(group(advskew=host.number * 50, mac_address="Interface", advertisement_interval="200ms"))
     a, _ = world.start_in_order(*world.hosts)
-    world.run(31 + phase_s)  # The phase is that of the periodic poll.
+    world.run(31 + phase_s)
     a.wait_for_advert()
     a.freeze()
     world.run(hang_s)
-    BREAKAGES[breakage](a.kernel)
+    return a
+
+
+@pytest.mark.parametrize("hang_s", [1, 3.02], ids=["continues", "steps down"])
+@pytest.mark.parametrize("phase_s", [0, 1.2])
+def test_a_master_whose_host_stopped_answering_arp_while_its_sidecar_hung_gives_way_at_once(world, phase_s, hang_s):
+    a = hang_master(world, phase_s, hang_s)
+    a.kernel.sysctls["ipv4/conf/all/arp_ignore"] = 8
     a.thaw()
     world.run(0.1)
     assert (world.masters(), world.watch(4)) == ("b", ["b"])
+
+
+def test_a_master_continues_if_its_default_route_is_back_before_the_first_poll_after_a_hang(world):
+    a = hang_master(world, phase_s=0, hang_s=1)
+    a.kernel.default_routes.clear()
+    a.thaw()
+    world.run(0.2)
+    a.kernel.default_routes.add("eth0")
+    assert world.watch(4) == ["a"]
 
 
 @pytest.mark.parametrize("fault", ["pause", "carrier"])

@@ -106,7 +106,7 @@ class Commands:
             runner.demote(MANUAL, 0)
             runner.demote(RESIGNED, 0)
             # The user may have just repaired a sysctl, and the kernel does not notify us.
-            runner.breaker.call(runner.placement.check_sysctls)
+            runner.breaker.call(runner.placement.poll_host)
         return await self._store.keep()
 
     def resign(self, group: str | None) -> str | None:
