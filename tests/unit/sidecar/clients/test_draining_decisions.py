@@ -150,6 +150,34 @@ async def test_a_former_master_keeps_its_sockets_until_they_end():
 
 
 @on_virtual_clock
+async def test_the_master_learns_of_an_end_that_fell_between_two_connections():
+    a, b = await draining_members(config=replace(DRAINING, reset_after_s=120))
+    await hand_over(a, b)
+    a.subscription.channel = None
+    a.sockets.clear()
+    a.kernel.translated.clear()
+    await asyncio.sleep(1.5)
+    assert (status(a, "state"), len(b.kernel.of_kind(Passed))) == (("Idle",), 2)
+    a.group.review()
+    await asyncio.sleep(0.1)
+    assert b.kernel.of_kind(Passed) == []
+
+
+@on_virtual_clock
+async def test_a_new_connection_does_not_renew_a_draining_that_is_resetting_its_rest():
+    a, b = await draining_members(config=replace(DRAINING, reset_after_s=120))
+    await hand_over(a, b)
+    a.role = a.role._replace(must_not_drain="it has resigned")
+    a.group.review()
+    await asyncio.sleep(0.1)
+    assert (status(a, "state"), b.kernel.of_kind(Passed)) == (("Draining",), [])
+    a.subscription.channel = None
+    a.group.review()
+    await asyncio.sleep(0.1)
+    assert b.kernel.of_kind(Passed) == []
+
+
+@on_virtual_clock
 async def test_the_first_status_after_a_move_shows_no_false_zero_and_the_master_is_asked_at_once():
     a, b = await draining_members()
     await hand_over(a, b, wait_s=0.01)
