@@ -178,6 +178,18 @@ async def test_a_new_connection_does_not_renew_a_draining_that_is_resetting_its_
 
 
 @on_virtual_clock
+async def test_a_draining_that_has_ended_does_not_answer_each_question_of_a_new_master():
+    a, b = await draining_members()
+    a.sockets.clear()
+    a.kernel.translated.clear()
+    await hand_over(a, b)
+    sent = []
+    a.subscription.channel.send = sent.append
+    a.group._member.drainer.receive(Message(Kind.ASK), sent.append)
+    assert (status(a, "state"), sent) == (("Idle",), [])
+
+
+@on_virtual_clock
 async def test_the_first_status_after_a_move_shows_no_false_zero_and_the_master_is_asked_at_once():
     a, b = await draining_members()
     await hand_over(a, b, wait_s=0.01)
