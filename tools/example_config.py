@@ -32,7 +32,7 @@ _EXAMPLES = _REQUIRED | {
     "interface": '"eth0"',
     "interface_pattern": '"^en"',
     "priority": "255",
-    "advertisement_interval": '"200ms"',
+    "advertisement_interval": '"1s"',
     "authentication.key": '"YOUR-KEY"',
     "authentication.accept_key_files": '["/etc/kubecarp/key.new"]',
     "authentication.accept_keys": '["YOUR-KEY"]',
@@ -52,7 +52,9 @@ _EXAMPLES = _REQUIRED | {
     "hook": '["/usr/local/bin/address-moved"]',
     "prepare": '["/usr/local/bin/start-application"]',
     "version": '"1"',
+    "period": '"1s"',
     "failure_threshold": "3",
+    "role": '"Primary"',
     "http_get.port": "80",
     "http_get.server_name": '"www.example.com"',
     "http_get.statuses": "[200, 401]",
@@ -66,6 +68,7 @@ _EXAMPLES = _REQUIRED | {
     "ping.interface": '"eth0"',
     "link.interface": '"eth1"',
     "exec.command": '["/usr/bin/pg_isready", "-q"]',
+    "exec.user": '"postgres"',
 }
 """TOML values for the keys whose default is missing or cannot be written."""
 

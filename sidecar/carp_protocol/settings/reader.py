@@ -31,6 +31,7 @@ from carp_protocol.settings.config import (
     DNS_RESPONSE_CODES,
     PATIENT_INTERVAL_S,
     SHORTEST_FENCED_S,
+    STATIC_STATE_DIR,
     Action,
     Authentication,
     Detection,
@@ -47,6 +48,8 @@ from carp_protocol.settings.config import (
     SidecarConfig,
     TcpSocket,
     default_failure_threshold,
+    default_period_s,
+    implied_role,
 )
 from carp_protocol.settings.document import Fields, Problems
 from carp_protocol.settings.durations import parse_duration_s
@@ -113,13 +116,11 @@ def read_document(document: Mapping[str, Any], *, load_key: LoadKey) -> SidecarC
     problems = Problems()
     top = Fields(document, "", problems)
     groups: dict[int, GroupConfig] = {}
-    tables = top.tables("group")
-    with_hook = {_sync_group_of(table) for table in tables if _has_hook(table)} - {""}
-    for index, table in enumerate(tables):
+    is_static_pod = document.get("state_dir") == STATIC_STATE_DIR
+    for index, table in enumerate(top.tables("group")):
         before = len(problems.found)
         fields = Fields(table, f"group[{index}]", problems)
-        # The groups of a sync group move together, so all get the slower defaults of a hook.
-        group = read_group(fields, load_key, is_patient=_sync_group_of(table) in with_hook)
+        group = read_group(fields, load_key, may_store_data=not is_static_pod)
         if len(problems.found) == before:
             groups[index] = group
     config = read_settings(top, tuple(groups.values()))
@@ -129,15 +130,6 @@ def read_document(document: Mapping[str, Any], *, load_key: LoadKey) -> SidecarC
     if problems.found:
         raise ConfigError(problems.found)
     return config
-
-
-def _has_hook(table: object) -> bool:
-    return isinstance(table, Mapping) and bool(table.get("hook"))
-
-
-def _sync_group_of(table: object) -> str:
-    name = table.get("sync_group") if isinstance(table, Mapping) else None
-    return name if isinstance(name, str) else ""
 
 
 def read_settings(top: Fields, groups: tuple[GroupConfig, ...]) -> SidecarConfig:
@@ -171,24 +163,19 @@ def read_settings(top: Fields, groups: tuple[GroupConfig, ...]) -> SidecarConfig
     return config
 
 
-def read_group(fields: Fields, load_key: LoadKey, *, is_patient: bool = False) -> GroupConfig:
+def read_group(fields: Fields, load_key: LoadKey, *, may_store_data: bool = False) -> GroupConfig:
     """Read one group. An invalid value is recorded as an error, and replaced by its default.
 
-    With ``is_patient``, the group gets the defaults of a group with a hook.
+    With ``may_store_data``, the group gets the defaults of a plain host, whose servers are unknown.
     """
     _replace_old_spellings(fields, GROUP)
     addresses = _read_addresses(fields)
     authentication = _read_authentication(fields.table("authentication"), load_key)
     node_port_ranges = _parse_each(fields, "node_port_ranges", parse_port_range)
-    hook = fields.texts("hook")
-    is_patient |= bool(hook)
-    detection = Detection.DEAD_TIME if is_patient else DEFAULT_DETECTION[authentication.mode]
-    interval_s = PATIENT_INTERVAL_S if is_patient else DEFAULT_INTERVAL_S[authentication.mode]
     group: GroupConfig = _read_table(
         fields,
         GROUP,
-        {"detection": detection},
-        hook=hook,
+        {"detection": DEFAULT_DETECTION[authentication.mode]},
         addresses=tuple(addresses),
         subnets=tuple(
             subnet
@@ -197,7 +184,7 @@ def read_group(fields: Fields, load_key: LoadKey, *, is_patient: bool = False) -
         ),
         interface_pattern=_read_interface_pattern(fields),
         advskew=_read_advskew(fields),
-        advertisement_interval_s=_read_interval_s(fields, authentication.mode, interval_s),
+        advertisement_interval_s=_read_interval_s(fields, authentication.mode),
         authentication=authentication,
         peers=_read_peers(fields.table("peers")),
         reset_after_s=_read_reset_after_s(fields),
@@ -209,7 +196,22 @@ def read_group(fields: Fields, load_key: LoadKey, *, is_patient: bool = False) -
         network=_read_network(fields.table("network"), list(addresses)),
         written=fields.written,
     )
+    if may_store_data or group.hook:
+        group = _with_waiting_defaults(group)
     _check_combinations(fields, group)
+    return group
+
+
+def _with_waiting_defaults(group: GroupConfig) -> GroupConfig:
+    """Let a group wait for a silent master, unless the user says that its hosts are alike.
+
+    ``detection = "Probe"`` says so. So does ``drain_for``, with which two hosts serve at once.
+    """
+    may_drain = group.drain_for_s and not (group.hook or group.sync_group or group.role)
+    if not (may_drain or "detection" in group.written):
+        group = replace(group, detection=Detection.DEAD_TIME)
+    if group.detection is Detection.DEAD_TIME and "advertisement_interval" not in group.written:
+        group = replace(group, advertisement_interval_s=PATIENT_INTERVAL_S)
     return group
 
 
@@ -223,6 +225,9 @@ def _check_combinations(fields: Fields, group: GroupConfig) -> None:
             "out if all have to pass"
         )
         fields.problem("required_checks", message)
+    if len({check.role for check in group.health_checks} - {None}) > 1:
+        message = "test two roles, and no server has both; give each role a group of its own"
+        fields.problem("health_checks", message)
     if group.fence is Fence.REQUIRED and not group.may_be_fenced:
         shortest = f"{SHORTEST_FENCED_S * 1000:g}ms"
         fields.problem(
@@ -461,8 +466,8 @@ def _read_advskew(fields: Fields) -> int:
     return fields.integer("advskew", 0, 0, 255)
 
 
-def _read_interval_s(fields: Fields, mode: Mode, default_s: float) -> float:
-    interval_s = fields.duration_s("advertisement_interval", default_s)
+def _read_interval_s(fields: Fields, mode: Mode) -> float:
+    interval_s = fields.duration_s("advertisement_interval", DEFAULT_INTERVAL_S[mode])
     shortest, longest = _STRICT_INTERVAL_S
     if mode is Mode.STRICT and not shortest <= interval_s <= longest:
         fields.problem(
@@ -629,14 +634,18 @@ def read_health_checks(group: Fields) -> tuple[HealthCheck, ...]:
 
 def _read_check(fields: Fields) -> HealthCheck:
     action = _read_action(fields)
-    defaults = {"failure_threshold": default_failure_threshold(action)}
+    defaults = {
+        "failure_threshold": default_failure_threshold(action),
+        "period": default_period_s(action, tests_role=fields.has("role")),
+    }
     check: HealthCheck = _read_table(
         fields, HEALTH_CHECK, defaults, action=action, demotion=_read_demotion(fields)
     )
     for key, value in (("period", check.period_s), ("timeout", check.timeout_s)):
         if value < 0.01:
             fields.problem(key, f"{value:g}s is too short; give at least 10ms")
-    return check
+    role = check.role or implied_role(check.name, check.demotion)
+    return replace(check, role=role, demotion=None) if role else check
 
 
 def _read_action(fields: Fields) -> Action:

@@ -62,7 +62,10 @@ the nftables fence lasts 5 s.
 
 
 def group(name: str = "web", vhid: int = 1, *, virtual_mac: bool = True, **fields: Any) -> dict[str, Any]:
-    """Return the settings of a group. ``Sidecar`` adds the lab's key unless they have ``authentication``."""
+    """Return the settings of a quick group, whose hosts are interchangeable unless it has a hook or is Compatible.
+
+    ``Sidecar`` adds the lab's key unless they have ``authentication``.
+    """
     defaults = {
         "name": name,
         "vhid": vhid,
@@ -71,6 +74,8 @@ def group(name: str = "web", vhid: int = 1, *, virtual_mac: bool = True, **field
         "advertisement_interval": "200ms",
         "mac_address": "Virtual" if virtual_mac else "Interface",
     }
+    if not (fields.get("hook") or fields.get("authentication", {}).get("mode") == "Compatible"):
+        defaults["detection"] = "Probe"
     return defaults | fields
 
 

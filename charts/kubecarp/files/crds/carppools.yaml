@@ -291,7 +291,7 @@ spec:
                         period:
                           type: string
                           maxLength: 16
-                          description: 'Time between two runs. Default: 10s.'
+                          description: 'Time between two runs. Default: 1s, but 10s for link, and for exec without a role.'
                           pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                           x-kubernetes-validations:
                           - rule: duration(self) >= duration('10ms') && duration(self) <= duration('1h')
@@ -546,6 +546,15 @@ spec:
                           maximum: 254
                           description: How much a failing check demotes. Maintenance counts 200, a cordoned node 100.
                           default: 128
+                        role:
+                          type: string
+                          maxLength: 7
+                          description: 'The role that the check tests, such as that of a database''s primary. Only a member
+                            in that role has the addresses, and it is no fault that the others are in another one. If several
+                            members are Primary, the one that was promoted last wins. Default: none.'
+                          enum:
+                          - Primary
+                          - Replica
                         atVirtualIp:
                           type: boolean
                           description: 'Whether a backup also runs the check at each virtual IP, as a client would. A failure

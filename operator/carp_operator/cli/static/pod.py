@@ -8,6 +8,7 @@ chart's pod to Kubernetes.
 from dataclasses import dataclass
 
 from carp_common.documents.json_types import Json
+from carp_protocol.settings.config import STATIC_STATE_DIR
 from carp_protocol.settings.host_port import parse_host_port
 
 CONFIG_FOLDER = "/etc/kubecarp"
@@ -17,7 +18,7 @@ DEFAULT_IMAGE = "kubecarp:0.12.0"
 """The image of this release. `make pages` writes its name and version."""
 
 # These three differ from those of the chart's agent pods, which may run on the same nodes.
-STATE_DIR = "/var/lib/kubecarp-static"
+STATE_DIR = STATIC_STATE_DIR
 METRICS_ADDRESS = "127.0.0.1:10115"
 PROBE_PORT = 9113
 """The UDP port on which sidecars check whether the others are alive."""
