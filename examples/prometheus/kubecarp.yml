@@ -31,8 +31,8 @@ groups:
       - alert: ConfigurationProblem  # some of the newest configuration does not run
         expr: carp_config_problems > 0
       - alert: HealthCheckFailing  # the service is down on one host, so a failover may find no backup
-        # A check with the name "primary" is meant to pass on one host only.
-        expr: carp_health_check_passing{check!="primary"} == 0
+        # The check of a role fails on each standby.
+        expr: carp_health_check_passing == 0 unless carp_health_check_standby == 1
         for: 5m
       - alert: HealthCheckFailingEverywhere  # no host passes all its checks, so clients may get no answer
         expr: |

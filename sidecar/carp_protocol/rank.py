@@ -53,11 +53,23 @@ class Rank(NamedTuple):
 
     It is None if the byte has room, and if the sender does not report it.
     """
+    promotion: int | None = None
+    """The number of the promotion that made the sender a primary (``election/promotion.py``).
+
+    It is None if the sender is no primary, and if it does not report it.
+    """
 
     @property
     def is_bow_out(self) -> bool:
         """Whether the sender announces that it is leaving."""
         return self.advbase == BOW_OUT and self.advskew == BOW_OUT
+
+
+def is_promoted_later(one: Rank, other: Rank) -> bool:
+    """Return whether both members are primaries, and ``one`` is the more recent."""
+    if one.promotion is None or other.promotion is None:
+        return False
+    return one.promotion > other.promotion
 
 
 def with_full_demotions(one: Rank, other: Rank) -> tuple[Rank, Rank]:

@@ -30,11 +30,12 @@
     runbook_url: $RUNBOOK#no-member-can-serve
 
 - alert: KubecarpHealthCheckFailing
-  # "endpoint" fails on each node without a pod of a Service with the policy Local, and "primary" is meant to pass on one node only.
-  # KubecarpUnserved reports these two if they fail on all members.
+  # "endpoint" fails on each node without a pod of a Service with the policy Local. KubecarpUnserved reports it if it fails on all members.
+  # The check of a role fails on each standby.
   # All groups on a node ask the same kube-proxy, so that check has one alert for the node.
   expr: |
-    min by (group, node, check) (carp_health_check_passing{namespace="$NAMESPACE", check!~"endpoint|primary|kube-proxy"}) == 0
+    min by (group, node, check) (carp_health_check_passing{namespace="$NAMESPACE", check!~"endpoint|kube-proxy"}
+        unless carp_health_check_standby{namespace="$NAMESPACE"} == 1) == 0
       or min by (node, check) (carp_health_check_passing{namespace="$NAMESPACE", check="kube-proxy"}) == 0
   for: 5m
   annotations:

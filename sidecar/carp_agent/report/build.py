@@ -321,7 +321,8 @@ def _logged_by(program: str, warnings: Sequence[WarningStatus]) -> tuple[LoggedW
 def _health_check(check: CheckStatus) -> CheckResult:
     """Return the result of a health check, with its details only if the check fails."""
     if check["passing"] is False:
-        return CheckResult(check["name"], False, check.get("message"), check.get("http_status"))
+        details = check.get("message"), check.get("http_status"), check.get("standby") is True
+        return CheckResult(check["name"], False, *details)
     return CheckResult(check["name"], check["passing"])
 
 

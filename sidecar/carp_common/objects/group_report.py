@@ -21,6 +21,7 @@ from carp_common.documents.schema import (
     between,
 )
 from carp_common.status.codes import Code
+from carp_common.status.sidecar import HEALTH_DEMOTION
 from carp_protocol.fitness import Fitness
 
 MAX_OUTAGES = 128
@@ -137,6 +138,8 @@ class CheckResult(Document):
     """The error message, if the check fails."""
     http_status: Annotated[int | None, between(0, 999)] = None
     """The HTTP status with which the check failed, or 0 if it failed without one."""
+    standby: bool = False
+    """Whether the check tests a role, and fails as it does on a healthy server in another role."""
 
 
 class FenceReport(Document):
@@ -265,8 +268,16 @@ class GroupReport(Document):
 
     @property
     def failing_checks(self) -> dict[str, str]:
-        """The error message of each failing check."""
-        return {one.name: one.message or "" for one in self.health_checks if one.passing is False}
+        """The error message of each failing check. That of a standby does not count."""
+        failing = (one for one in self.health_checks if one.passing is False and not one.standby)
+        return {one.name: one.message or "" for one in failing}
+
+    @property
+    def is_standby(self) -> bool:
+        """Whether only the role of its server keeps this member out of the election."""
+        roles = {HEALTH_DEMOTION + one.name for one in self.health_checks if one.standby}
+        exclusions = {one.name for one in self.demotion.reasons if one.amount is None}
+        return bool(exclusions) and exclusions <= roles
 
     @property
     def coded_warnings(self) -> list[tuple[str, str]]:

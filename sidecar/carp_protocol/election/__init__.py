@@ -12,6 +12,7 @@ Only the engine changes the state. Each of its *parts* owns its fields and timer
     send the adverts of a master                  advertiser.py     timing.py
     resolve a conflict of two masters             overlap.py        claim.py, tie.py,
                                                                     provisional.py
+    prefer the most recent primary                promotion.py
     let an interrupted master return              returns.py
     track a former master that may return         absence.py        hold.py
     prepare the successor for a handover          readiness.py      preparation.py

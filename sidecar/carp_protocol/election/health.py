@@ -38,6 +38,8 @@ class HealthStatus(Enum):
     """The check fails, or it has not passed since the group started."""
     TIMING_OUT = "timing-out"
     """The check fails, and its last failed attempt was a timeout."""
+    STANDBY = "standby"
+    """The check tests a role and fails, but nothing shows that the server is down."""
     RECOVERING = "recovering"
     """The check passes again after flapping, but its probation time is not over yet."""
     UNKNOWN = "unknown"
@@ -47,7 +49,10 @@ class HealthStatus(Enum):
 class Thresholds:
     """Debounces the results of one health check with its success and failure thresholds."""
 
-    def __init__(self, success_threshold: int, failure_threshold: int) -> None:
+    def __init__(
+        self, success_threshold: int, failure_threshold: int, *, has_probation: bool = True
+    ) -> None:
+        self._has_probation = has_probation
         self._needed = {True: success_threshold, False: failure_threshold}
         self._last_result: bool | None = None
         self._since = 0.0
@@ -104,7 +109,7 @@ class Thresholds:
         is_flapping = self.is_recovering or now < self._flapping_until
         shortest_s = _MIN_TIMEOUT_PROBATION_S if self.timed_out else _MIN_PROBATION_S
         longer_s = min(_MAX_PROBATION_S, max(shortest_s, 2 * self.probation_s))
-        self.probation_s = longer_s if is_flapping else 0.0
+        self.probation_s = longer_s if is_flapping and self._has_probation else 0.0
         self.passing = False
 
 
@@ -115,7 +120,7 @@ def health_demotions(
 
     0 means no demotion, and None takes the member out of the election. ``standings`` has the status
     of each check. If at least ``required`` checks pass, no check causes a demotion. A ``required``
-    of 0 means all checks.
+    of 0 means all checks. No other check makes up for one that tests a role.
 
     A check without a result changes nothing: it neither demotes a healthy member, nor makes up for
     a failing check. So it counts as passing unless ``demoted`` says that the checks already demote
@@ -127,7 +132,9 @@ def health_demotions(
     # There may be fewer checks than required, because a node may leave out those that run programs.
     needed = min(required or len(standings), len(standings))
     if sum(status in counts_as_passing for _, status in standings) >= needed:
-        return {check.name: 0 for check, _ in standings}
+        return {
+            check.name: _demotion(check, status) if check.role else 0 for check, status in standings
+        }
     return {check.name: _demotion(check, status) for check, status in standings}
 
 
@@ -137,6 +144,7 @@ def health_fitness(
     """Return the fitness that follows from a member's health checks.
 
     ``standings`` has the status of each check, and ``demotions`` comes from ``health_demotions``.
+    A standby is out of the election, but fit.
     """
     sums = dict.fromkeys(HealthStatus, 0)
     for check, status in standings:

@@ -1,8 +1,8 @@
 """Works out for the status whether a failover would work. Nothing here affects the election.
 
 Backups send no adverts, so a master learns of them in one of two ways. Each backup subscribes to
-the master's client list with its rank and its addresses. In a group without that list, the master
-polls them instead (``group/backup_poll.py``).
+the master's client list with its rank and its addresses. In a group without that list, or with a
+role, the master polls them instead (``group/backup_poll.py``).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -10,7 +10,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 from carp_common.runtime.enumerations import join_names
-from carp_common.status.sidecar import PRIMARY_CHECK, BackupFault, FailoverStatus, GroupStatus
+from carp_common.status.sidecar import BackupFault, FailoverStatus, GroupStatus
 from carp_protocol.fitness import Fitness
 from carp_protocol.settings.config import GroupConfig, Mode
 from carp_sidecar.clients.transport.audience import Backups, Subscriber
@@ -32,13 +32,15 @@ class _Backup(NamedTuple):
     changed_at: float
     address_differences: Sequence[str]
     """How its addresses differ from those of the master, such as "lacks 192.0.2.10"."""
+    is_primary: bool = False
 
 
 def failover_status(
     entry: GroupStatus, config: GroupConfig, backups: Backups | None, now: float
 ) -> FailoverStatus:
     """Return the field ``failover`` for the status ``entry`` of a group, from its client list."""
-    if backups is None or entry["state"] != "MASTER" or (entry["source"] or "") in NO_ADDRESS:
+    is_reachable_master = entry["state"] == "MASTER" and (entry["source"] or "") not in NO_ADDRESS
+    if backups is None or config.role or not is_reachable_master:
         return {"known": False, "successor": None, "faults": []}
     known = [_from_subscriber(subscriber, config) for subscriber in backups.connected]
     steady_s = min(entry["since_s"], now - backups.changed_at)
@@ -80,15 +82,12 @@ def _evaluate(
     faults: list[BackupFault] = []
     for backup in candidates:
         lasting = is_settled and now - backup.changed_at >= SETTLE_S
-        for reason, text in (*_health_faults(backup.rank, config), *_address_faults(backup)):
+        for reason, text in _faults(backup, config):
             message = f"the backup {backup.name} {text}"
             faults.append({"reason": reason, "message": message, "lasting": lasting})
     if candidates and not candidates[0].rank.is_out:
         return {"known": True, "successor": candidates[0].name, "faults": faults}
-    # A BSD or ucarp never connects. A replica joins the election only when it is promoted, so it
-    # answers no poll until then.
-    may_have_replica = _has_primary(config) and (candidates or is_polled)
-    if config.authentication.mode is Mode.COMPATIBLE or may_have_replica:
+    if config.authentication.mode is Mode.COMPATIBLE:  # A BSD or ucarp never connects.
         return {"known": False, "successor": None, "faults": faults}
     if not candidates:
         no_backup = _NO_ANSWER if is_polled else _NOT_CONNECTED
@@ -114,16 +113,18 @@ def _from_answer(sender_id: int, backup: PolledBackup) -> _Backup:
     name = f"{sender_id:016x}" if answer.source in NO_ADDRESS else answer.source
     rank = BackupRank(answer.fitness.level, answer.demotion, answer.advskew, sender_id)
     differences = ["has other addresses in this group"] if answer.has_other_addresses else []
-    return _Backup(name, rank, backup.changed_at, differences)
+    return _Backup(name, rank, backup.changed_at, differences, answer.is_primary)
 
 
-def _has_primary(config: GroupConfig) -> bool:
-    return any(check.name == PRIMARY_CHECK for check in config.health_checks)
+def _faults(backup: _Backup, config: GroupConfig) -> Iterator[tuple[str, str]]:
+    if backup.is_primary:
+        yield "SecondPrimary", "is a primary too; make one of the two servers a replica"
+    yield from _health_faults(backup.rank, config)
+    for difference in backup.address_differences:
+        yield "AddressesDiffer", f"{difference}; give all hosts the same addresses"
 
 
 def _health_faults(rank: BackupRank, config: GroupConfig) -> Iterator[tuple[str, str]]:
-    if _has_primary(config):  # A rank does not say which check fails.
-        return
     if rank.is_out:
         state = "is out of the election"
     elif rank.level == Fitness.FAILING.level:
@@ -136,11 +137,6 @@ def _health_faults(rank: BackupRank, config: GroupConfig) -> Iterator[tuple[str,
     else:
         return
     yield "BackupFailing", f"{state}; run `carp-sidecar status` there"
-
-
-def _address_faults(backup: _Backup) -> Iterator[tuple[str, str]]:
-    for difference in backup.address_differences:
-        yield "AddressesDiffer", f"{difference}; give all hosts the same addresses"
 
 
 def _listed(addresses: Collection[bytes]) -> str:

@@ -167,8 +167,16 @@ async def _main(
     link = GuardianLink(loop, guardian)
     daemon = make_daemon(link)
     _tune_for_latency()
-    for signal_number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(signal_number, should_stop.set)
+    may_restart = False
+
+    def terminate() -> None:
+        """Handle SIGTERM, with which supervisors restart a service. SIGINT ends it for good."""
+        nonlocal may_restart
+        may_restart = True
+        should_stop.set()
+
+    loop.add_signal_handler(signal.SIGTERM, terminate)
+    loop.add_signal_handler(signal.SIGINT, should_stop.set)
     loop.add_signal_handler(signal.SIGHUP, daemon.reload)
     # The guardian has blocked SIGHUP since the fork, until we have this handler.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})
@@ -190,7 +198,8 @@ async def _main(
         log_event(_log, logging.ERROR, str(error))
         return 2 if isinstance(error, ControlSocketError) else 1
     await should_stop.wait()
-    await daemon.stop()  # The guardian kills this process if that takes too long.
+    # The guardian kills this process if the stop takes too long.
+    await daemon.stop(may_restart=may_restart)
     return os.EX_SOFTWARE if failed else 0
 
 

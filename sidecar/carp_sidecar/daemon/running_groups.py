@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 
 from carp_protocol.election.health import HealthStatus
-from carp_protocol.settings.config import GroupConfig, SidecarConfig
+from carp_protocol.settings.config import GroupConfig, Role, SidecarConfig
 from carp_sidecar.daemon.departure import REPORT_LIMIT_S, Departure
 from carp_sidecar.daemon.hook_calls import HookCalls
 from carp_sidecar.daemon.sync_groups import SyncGroups
@@ -90,22 +90,33 @@ class RunningGroups:
         for group in config.groups:
             self._runners[group.name] = self._runners.pop(group.name)
 
-    async def close(self, departure: Departure, *, may_park: bool) -> None:
-        """Close all groups, or park those whose addresses the next pod should take over."""
+    async def close(self, departure: Departure | None, *, may_restart: bool) -> None:
+        """Close all groups, or park those whose addresses the next daemon should take over.
+
+        In a pod, ``departure`` says whether one follows. A plain host has only ``may_restart``.
+        """
+
+        def may_park(config: GroupConfig) -> bool:
+            # A hook has to learn that the group has stopped.
+            follows_role = may_restart and config.role and not config.hook
+            return bool(departure or follows_role) and not config.sync_group
+
         runners = list(self._runners.values())
-        candidates = [runner for runner in runners if may_park and not runner.config.sync_group]
+        candidates = [runner for runner in runners if may_park(runner.config)]
         others = self._sync_groups.close([runner for runner in runners if runner not in candidates])
         await asyncio.gather(
             others, *(self._park_or_close(runner, departure) for runner in candidates)
         )
 
-    async def _park_or_close(self, runner: GroupRunner, departure: Departure) -> None:
+    async def _park_or_close(self, runner: GroupRunner, departure: Departure | None) -> None:
         parking = runner.addresses.parking
         await parking.finish_takeover()
-        may_park = parking.is_possible and await departure.may_be_replaced()
-        if may_park and not await runner.succession.has_able_backup():
+        may_park = parking.is_possible and (not departure or await departure.may_be_replaced())
+        # A backup that could replace a primary is an older primary.
+        is_primary = runner.config.role is Role.PRIMARY
+        if may_park and (is_primary or not await runner.succession.has_able_backup()):
             self._services.guardian.allow_stop(REPORT_LIMIT_S + STOP_LIMIT_S)
-            if await departure.is_replaced() and await runner.park():
+            if (not departure or await departure.is_replaced()) and await runner.park():
                 self._store.state.parked += (runner.config.name,)
                 return
         await runner.close()
@@ -143,6 +154,7 @@ class RunningGroups:
             self.has_garbage = True
             self._store.state.demotions.pop(name, None)
             self._store.state.virtual_macs.pop(name, None)
+            self._store.state.promotions.pop(name, None)
             self._services.measurements.forget(name)
 
     async def _add_and_reconfigure(

@@ -2,8 +2,8 @@
 
 Backups send no adverts. The client list tells a master about them, but a gateway has no such list.
 Its master therefore asks every few seconds which members would take over. So does the master of a
-group with checks at the virtual IPs, to learn their results. Polls and answers never reach the
-election, and they do not interrupt the fast path of the adverts.
+group with checks at the virtual IPs, to learn their results, and that of a group with a role.
+Polls and answers never reach the election, and they do not interrupt the fast path of the adverts.
 
 The answers to one poll replace those to the poll before. After a change, the master polls more
 often for a while, so that a single lost packet shows only briefly.
@@ -14,6 +14,7 @@ import secrets
 from collections.abc import Callable
 from typing import NamedTuple
 
+from carp_common.status.sidecar import HEALTH_DEMOTION
 from carp_protocol.effects import State
 from carp_protocol.errors import BadPacket
 from carp_protocol.fitness import Fitness
@@ -46,6 +47,7 @@ class Answer(NamedTuple):
     has_other_addresses: bool
     unanswered: Address | None = None
     """A virtual IP at which one of the backup's health checks fails."""
+    is_primary: bool = False
 
 
 class PolledBackup(NamedTuple):
@@ -145,10 +147,18 @@ class BackupPoll:
     def _answer(self, strict: StrictCodec, poll: Extension) -> None:
         engine = self._group.engine
         follows_sender = engine.master and engine.master.rank.sender_id == poll.sender_id
-        would_take_over = engine.state is State.BACKUP and follows_sender and engine.may_be_master
+        is_candidate = engine.may_be_master or self._awaits_role()
+        would_take_over = engine.state is State.BACKUP and follows_sender and is_candidate
         # Anybody can replay a poll, so the answers have a rate limit.
         if would_take_over and self._answer_limit.take(self._group.now()):
             self._send(strict.poll_answer(engine.rank, poll, self._checks.unanswered()))
+
+    def _awaits_role(self) -> bool:
+        """Return whether only health checks keep this member out of a group with a role."""
+        group = self._group
+        exclusions = (name for name, amount in group.engine.demotions.items() if amount is None)
+        is_up_to_checks = all(name.startswith(HEALTH_DEMOTION) for name in exclusions)
+        return bool(group.config.role and group.config.priority) and is_up_to_checks
 
     def _send(self, packet: bytes) -> None:
         """Send a packet like an advert. It does not count as one in the metrics."""
@@ -180,4 +190,5 @@ def _read_answer(strict: StrictCodec, header: Header, extension: Extension, sour
         advskew=header.advskew,
         has_other_addresses=extension.fingerprint != strict.fingerprint,
         unanswered=extension.unanswered,
+        is_primary=extension.promotion is not None,
     )

@@ -1,4 +1,4 @@
-"""Keeps a master's virtual IPs in service while its pod is replaced, if no backup can take over.
+"""Keeps a master's virtual IPs in service while its daemon is replaced, if no backup can serve.
 
 Theory of operation
 ===================
@@ -6,7 +6,8 @@ Theory of operation
 The kernel and kube-proxy serve the clients, and do not need this daemon (the *sidecar*) for that.
 So a master that could only hand over to a member that cannot serve *parks* its addresses instead:
 it leaves the addresses in the kernel for a minute when it exits, and the next sidecar on this host
-takes them over.
+takes them over. A pod does that for any group. A plain host does it for a group that follows a
+role, such as the primary of a database, whose backups cannot serve by design.
 
 The master's last adverts say that it is recovering, a rank between able and unable to serve, and
 announce an advertisement interval that is as long as the parking. So a backup that cannot serve
@@ -25,8 +26,8 @@ then hands over or parks the addresses itself.
 While the addresses are parked, no process is there to step down if a backup takes over. So the
 fence gets a rule that silences the addresses when the new master announces them.
 
-``helm uninstall`` parks nothing. If a node loses its pod for good while the DaemonSet stays, an
-unused device and nftables tables remain until the next boot.
+``helm uninstall`` and ``systemctl stop`` park nothing. If no sidecar follows after all, an unused
+device and nftables tables remain until the next boot.
 """
 
 import asyncio
@@ -155,14 +156,17 @@ class Parking:
         self._removals = removals
         self._pick_up_until = self._group.now() + _PICK_UP_TIMEOUT_S
 
-    def review(self) -> None:
-        """Once the election has decided, remove the parked addresses that we do not use."""
+    def review(self, *, may_serve: bool = True) -> None:
+        """Remove the parked addresses that we do not use, once the election has decided.
+
+        Without ``may_serve``, they are removed at once.
+        """
         group = self._group
         engine = group.engine
         is_decided = (
             group.ownership.state is AddressState.HELD or engine.master is not None or engine.closed
         )
-        if is_decided or group.now() >= self._pick_up_until:
+        if is_decided or not may_serve or group.now() >= self._pick_up_until:
             unused = [removal for removal in self._removals if not group.services.is_used(removal)]
             self._removals = ()
             group.services.netlink.submit(unused)

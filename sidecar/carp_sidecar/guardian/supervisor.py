@@ -387,14 +387,11 @@ class _Sidecar:
             self._status = os.waitpid(self._pid, 0)[1]
         return os.waitstatus_to_exitcode(self._status)
 
-    def _stop(self, *_: object) -> None:
-        """Begin a shutdown. SIGINT is forwarded as SIGTERM too.
-
-        A terminal sends its SIGINT directly to the sidecar as well.
-        """
+    def _stop(self, signal_number: int, _frame: object) -> None:
+        """Begin a shutdown. The sidecar gets the same signal, because it tells the two apart."""
         self.stopping = True
         signal.alarm(STOP_LIMIT_S)
-        self._send(signal.SIGTERM)
+        self._send(signal.Signals(signal_number))
 
     def _kill(self, *_: object) -> None:
         if remaining_s := self._store.stop_allowed_s():

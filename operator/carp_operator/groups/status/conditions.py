@@ -7,7 +7,7 @@ from carp_common.documents.group_entry import GroupEntry
 from carp_common.objects.group import Outage
 from carp_common.runtime.enumerations import join_names
 from carp_operator.api.conditions import Condition, storable_text
-from carp_operator.api.reasons import ConditionType, Reason
+from carp_operator.api.reasons import ConditionType, MemberReason, Reason
 from carp_operator.api.refused_writes import WriteTarget, Written, refusal_message
 from carp_operator.groups.plan.spec_warnings import spec_warnings
 from carp_operator.groups.status.member_messages import NO_BACKUP, describe_used_address, join_nodes
@@ -15,7 +15,7 @@ from carp_operator.groups.status.member_status import StatusInput
 from carp_operator.groups.status.rollout import has_rolled_out, reconciling, stalled
 from carp_operator.groups.stored import AlteredWrite
 from carp_operator.groups.world import Refusal
-from carp_protocol.settings.config import Exec, HostPorts, Mode
+from carp_protocol.settings.config import Exec, HostPorts, Mode, Role
 
 _MAX_NAMED_NODES = 5
 _COMPATIBLE_IS_WEAK = "; Compatible mode: an attacker who records one advert can take the address"
@@ -319,16 +319,29 @@ def _problems(inputs: StatusInput, ready: list[str]) -> list[_Problem]:
     ]
     problems.sort(key=lambda problem: _URGENCY.index(problem.reason))
     problems = [
+        *_several_primaries(inputs, ready),
         *_used_as_node_address(inputs),
         *problems,
         *_forbidden_checks(inputs),
         *_unclosed_host_ports(inputs),
         *_unready_members(inputs),
     ]
-    has_backup = any(name != inputs.masters.node for name in ready)
+    has_standby = any(reason == MemberReason.STANDBY for reason, _ in inputs.unready.values())
+    has_backup = has_standby or any(name != inputs.masters.node for name in ready)
     if inputs.running and not has_backup:
         problems.append(_Problem(Reason.NO_BACKUP, NO_BACKUP))
     return problems
+
+
+def _several_primaries(inputs: StatusInput, ready: list[str]) -> Iterator[_Problem]:
+    config = inputs.group.config
+    if config.role is not Role.PRIMARY:
+        return
+    checks = [check.name for check in config.health_checks if check.role]
+    primaries = sorted(name for name in ready if all(map(inputs.reports[name].passes, checks)))
+    if primaries[1:]:
+        message = f"{_join_nodes(primaries)} are primaries; make all servers but one replicas"
+        yield _Problem(Reason.SEVERAL_PRIMARIES, message)
 
 
 def _unready_members(inputs: StatusInput) -> Iterator[_Problem]:
@@ -337,7 +350,8 @@ def _unready_members(inputs: StatusInput) -> Iterator[_Problem]:
         name
         for name, (reason, _) in inputs.unready.items()
         # ``member_warnings`` reports the members that cannot reach the pods.
-        if reason != Reason.PODS_UNREACHABLE and not _is_out_of_service(inputs, name)
+        if reason not in (Reason.PODS_UNREACHABLE, MemberReason.STANDBY)
+        and not _is_out_of_service(inputs, name)
     ]
     if not unready:
         return

@@ -8,13 +8,13 @@ from typing import Any, NamedTuple
 
 from carp_common.objects.group_report import GroupReport
 from carp_common.runtime.enumerations import join_names
+from carp_common.status.sidecar import HEALTH_DEMOTION
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.names import ENDPOINT_CHECK, KUBE_PROXY_CHECK
 from carp_operator.api.reasons import Reason
 
 NO_BACKUP = "no other node could take over; repair a member, or add a node"
 _MAX_NAMED = 5
-_HEALTH_PREFIX = "health/"
 _DEMOTIONS = {
     "carrier": "its interface has no carrier",
     "configuration": "a cordon, maintenance or a label of its node",
@@ -113,7 +113,7 @@ def describe_demotions(names: Iterable[str]) -> str:
     An unknown name is returned as it is.
     """
     return ", ".join(
-        _DEMOTIONS.get(name) or name.replace(_HEALTH_PREFIX, "health check ", 1) for name in names
+        _DEMOTIONS.get(name) or name.replace(HEALTH_DEMOTION, "health check ", 1) for name in names
     )
 
 

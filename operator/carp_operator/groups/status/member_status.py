@@ -203,6 +203,8 @@ def _why_not_ready(inputs: StatusInput, name: str) -> tuple[str, str] | None:
         where = f"interface {report.interface}" if report.interface else "the interface"
         state = report.interface_state or "Missing"
         return f"Interface{state}", f"{where} is {state.lower()}"
+    if report.is_standby:
+        return MemberReason.STANDBY.value, "its server is in another role"
     if report.demotion.excluded:
         return (
             MemberReason.EXCLUDED.value,
