@@ -60,6 +60,7 @@ class Loop(asyncio.AbstractEventLoop):
         self.before_send = lambda _frame: None
         self.is_frozen = False
         self._clock = clock
+        self._lost_s = 0.0
         self._errors = errors
         self._ready = deque()
         self._due = []
@@ -78,6 +79,13 @@ class Loop(asyncio.AbstractEventLoop):
     def thaw(self):
         self.is_frozen = False
         self.wake()
+
+    def lose_time(self, seconds):
+        """Set the clock of a frozen process back, as if it had stood still for that long."""
+        self._lost_s += seconds
+        due, self._due = self._due, []
+        for handle in due:
+            self._become_due(handle)
 
     def stall(self, seconds):
         """Freeze the process in the middle of the callback that calls this, while the rest of the world goes on."""
@@ -146,14 +154,16 @@ class Loop(asyncio.AbstractEventLoop):
                 handle._run()
 
     def _become_due(self, handle):
-        if not handle.cancelled():
+        if handle.when() + self._lost_s > self._clock.now:
+            self._clock.at(handle.when() + self._lost_s, self._become_due, handle)
+        elif not handle.cancelled():
             self._due.append(handle)
             self.wake()
 
     # ---- for the process -------------------------------------------------------------------------
 
     def time(self):
-        return self._clock.now
+        return self._clock.now - self._lost_s
 
     def call_soon(self, callback, *arguments, context=None):
         handle = asyncio.Handle(callback, arguments, self, context)
@@ -165,7 +175,7 @@ class Loop(asyncio.AbstractEventLoop):
 
     def call_at(self, when, callback, *arguments, context=None):
         handle = asyncio.TimerHandle(when, callback, arguments, self, context)
-        self._clock.at(when, self._become_due, handle)
+        self._clock.at(when + self._lost_s, self._become_due, handle)
         return handle
 
     def call_later(self, delay, callback, *arguments, context=None):

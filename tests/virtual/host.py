@@ -1,6 +1,7 @@
 """A host with a real sidecar on the virtual clock, and everything that a test can do to it."""
 
 import asyncio
+import contextlib
 import json
 import os
 from dataclasses import dataclass
@@ -132,19 +133,19 @@ class Host:
         self._world.until(task.done, LIMIT_S)
         return task.result()
 
-    def begin_stop(self):
-        """Send SIGTERM. Returns the task that ends with the process."""
+    def begin_stop(self, *, may_restart=True):
+        """Send SIGTERM, or SIGINT without ``may_restart``. Returns the task that ends with the process."""
         loop = self.loop
 
         async def stop():
-            await self.daemon.stop()
+            await self.daemon.stop(may_restart=may_restart)
             loop.call_soon(loop.call_soon, self.end_process)
 
         return self._spawn(stop())
 
-    def stop(self):
-        """Send SIGTERM, and wait for the end of the process."""
-        self.begin_stop()
+    def stop(self, **options):
+        """Send the signal of ``begin_stop``, and wait for the end of the process."""
+        self.begin_stop(**options)
         self._world.until(lambda: self.daemon is None, LIMIT_S)
 
     def end_process(self):
@@ -179,6 +180,18 @@ class Host:
 
     def thaw(self):
         self.loop.thaw()
+
+    @contextlib.contextmanager
+    def suspended(self):
+        """Inside, the host is a suspended virtual machine. It hears nothing, and its clocks stand still."""
+        began = self._world.now
+        self.cut()
+        self.freeze()
+        yield
+        self.loop.lose_time(self._world.now - began)
+        self.kernel.nftables.lose_time(self._world.now - began)
+        self.heal()
+        self.thaw()
 
     def wait_for_advert(self):
         """Let time pass until the sidecar has just sent its next packet."""

@@ -88,6 +88,11 @@ class Nftables:
         """Whether a reset for an unknown connection would leave from this address."""
         return self.passes(address) and (self._groups or {}).get(address) not in self._holding
 
+    def lose_time(self, seconds):
+        """Extend the leases, because the kernel's clock has stood still."""
+        for number in self._leases:
+            self._leases[number] += seconds
+
     def _set(self, ends, number, lasts_s):
         ends[number] = self._clock.now + lasts_s
         if 0 < lasts_s < math.inf:
