@@ -12,8 +12,6 @@ spec:
     # /ping fails as soon as Traefik is told to stop, so the address leaves within about 2 s.
     - name: traefik
       httpGet: {port: 8082, path: /ping}
-      period: 1s
-      failureThreshold: 2
 ---
 apiVersion: v1
 kind: Namespace

@@ -12,11 +12,9 @@ spec:
   healthChecks:
     - name: api-server                         # 401: it refuses anonymous requests, but it runs
       httpGet: {host: localhost, port: 6443, scheme: HTTPS, path: "/livez?exclude=etcd", statuses: [200, 401]}
-      period: 1s
       timeout: 5s
       failureThreshold: 2
     - name: etcd
       httpGet: {host: localhost, port: 2381, path: "/health?exclude=NOSPACE"}
-      period: 1s
       timeout: 5s
       failureThreshold: 2

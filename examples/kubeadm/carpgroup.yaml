@@ -9,11 +9,9 @@ spec:
   healthChecks:                     # the address stays with a node that passes these, as long as one does
     - name: api-server              # 401: it refuses anonymous requests, so it is alive
       httpGet: {host: localhost, port: 6443, scheme: HTTPS, path: "/livez?exclude=etcd", statuses: [200, 401]}
-      period: 1s
       timeout: 5s
       failureThreshold: 2
     - name: etcd                    # k0s, Talos and an external etcd need a step: docs/how-to/api-address.md#write-the-manifest
       httpGet: {host: localhost, port: 2381, path: "/health?exclude=NOSPACE"}
-      period: 1s
       timeout: 5s
       failureThreshold: 2

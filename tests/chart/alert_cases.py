@@ -84,6 +84,11 @@ def check(node, name="web"):
     return sidecar("carp_health_check_passing", node, **GROUP, check=name)
 
 
+def standby(node):
+    """The series of a check of a role on a server in another role."""
+    return {check(node, "role"): "0x60", sidecar("carp_health_check_standby", node, **GROUP, check="role"): "1x60"}
+
+
 def lacks_list(*nodes):
     return {sidecar("carp_client_list_failing", node, **GROUP): "1x60" for node in nodes}
 

@@ -13,6 +13,11 @@ def check(host, name="web"):
     return of("carp_health_check_passing", host, check=name)
 
 
+def standby(host, values="1x60"):
+    """The series of a failing check of a role."""
+    return {check(host, "role"): "0x60", of("carp_health_check_standby", host, check="role"): values}
+
+
 def member(host, *, is_master):
     return {
         of("up", host, group=""): "1x60",
@@ -61,8 +66,9 @@ CASES = {
     "a check fails everywhere": ({check(host): "1 0x60" for host in "abc"}, EVERYWHERE),
     "each host fails another check": ({check(host, host): "0x60" for host in "abc"}, EVERYWHERE),
     "the master has no check": ({check("a"): "_x60", check("b"): "0x60", check("c"): "0x60"}, {"HealthCheckFailing"}),
-    "replicas of a database": ({check(host, "primary"): f"{host == 'a':d}x60" for host in "abc"}, set()),
-    "no primary": ({check(host, "primary"): "0x60" for host in "abc"}, {"HealthCheckFailingEverywhere"}),
+    "replicas of a database": ({check("a", "role"): "1x60"} | standby("b") | standby("c"), set()),
+    "a replica is down": ({check("a", "role"): "1x60"} | standby("b") | standby("c", "0x60"), {"HealthCheckFailing"}),
+    "no primary": (standby("a") | standby("b") | standby("c"), {"HealthCheckFailingEverywhere"}),
     "one of two backups has the list": ({of("carp_client_list_failing", "c"): "1x60"}, set()),
     "no backup has the list": (
         LIST_FAILS | {of("carp_client_list_state", "a", state="Shared"): "_x60"},

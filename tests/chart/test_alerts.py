@@ -28,6 +28,7 @@ from chart.alert_cases import (
     promtool,
     requests,
     sidecar,
+    standby,
 )
 from chart.extremes import ALERTS
 from chart.helm import NAMESPACE, Helm, one_of
@@ -122,7 +123,7 @@ FOREIGN_MASTER = {
 }
 SOUND = {
     "backups without a local pod": {check(node, "endpoint"): f"{int(node == 'a')}x60" for node in NODES},
-    "replicas of a database": {check(node, "primary"): f"{int(node == 'a')}x60" for node in NODES},
+    "replicas of a database": {check("a", "role"): "1x60"} | standby("b") | standby("c"),
     "a server restarts": {check("b"): "1x9 0x2"},
     "one of two backups has the list": lacks_list("c"),
     "a VLAN without node addresses": UNSHARED,

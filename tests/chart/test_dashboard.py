@@ -271,7 +271,7 @@ STATES = {
     "a BSD is master of the nodes": (with_values(cluster.healthy(), "MASTER", "0x60"), {}),
     "the addresses are parked": (with_values(cluster.healthy(), "masters_seen", "0x60") | PARKED, {}),
     "a group of hosts was removed": (with_values(hosts.HEALTHY, "web", "1 stale") | OTHER_GROUP, {}),
-    "only the primary passes": (hosts.HEALTHY | {hosts.check("b", "primary"): "0x60"}, {"Failing health checks": None}),
+    "only the primary passes": (hosts.HEALTHY | hosts.standby("b"), {"Failing health checks": None}),
     "the operator died with the sidecars": (
         NO_SIDECARS | dict.fromkeys([cluster.OPERATOR, cluster.MEMBERS], "1 1 stale"),
         UNKNOWN | {NO_MASTER: 1},
