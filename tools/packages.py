@@ -62,7 +62,7 @@ def host_files(wheel: Path) -> Iterator[Path]:
         for unused in ("carp_agent", "carp_detour", "carp_operator"):
             shutil.rmtree(root / LIBRARY / unused)
         _copy(UNIT, root / "usr/lib/systemd/system" / UNIT.name)
-        for drop_in in ("drain.conf", "unrestricted.conf"):
+        for drop_in in ("check-user.conf", "drain.conf", "unrestricted.conf"):
             _copy(UNIT.with_name(drop_in), root / "usr/share/kubecarp" / drop_in)
         for example in (ROOT / "examples" / "routers").glob("*.toml"):
             _copy(example, root / DOCUMENTATION / "examples" / example.name)

@@ -1,6 +1,7 @@
 """The scripts that users bring along, under a real systemd with the shipped unit and its drop-in."""
 
 import json
+import pwd
 import sys
 import sysconfig
 
@@ -16,6 +17,8 @@ pytestmark = pytest.mark.needs("netns", "machines", "/usr/lib/systemd/systemd", 
 
 (LIFT,) = code_blocks("docs/how-to/hosts.md", "Give scripts more rights")
 LIFT = LIFT.replace("/usr/share/kubecarp", str(UNIT.parent))
+(ALLOW_USERS,) = code_blocks("docs/how-to/hosts.md", "Run a check as another user")
+ALLOW_USERS = ALLOW_USERS.replace("/usr/share/kubecarp", str(UNIT.parent))
 GROUP = f'[[group]]\nname = "web"\nvhid = 9\naddresses = ["{VIP4}"]\nauthentication = {{ key_file = "key" }}\n'
 NGINX = "/usr/local/sbin/nginx -c /etc/kubecarp/nginx.conf"
 PING = "ping -c 2 -i 0.2 10.77.0.200"
@@ -30,11 +33,12 @@ def shell(lab, tmp_path):
         yield lambda line: system.run("env", "PATH=/usr/local/sbin:/usr/sbin:/usr/bin", "sh", "-ec", line, timeout_s=90)
 
 
-def configure(folder, *commands, hook="true", timeout="10s"):
+def configure(folder, *commands, hook="true", timeout="10s", user=""):
     text = GROUP + f'advertisement_interval = "200ms"\nhook = {json.dumps(["sh", "-c", hook, "hook"])}\n'
     for number, command in enumerate(commands):
         text += f'[[group.health_checks]]\nname = "c{number}"\ntimeout = "{timeout}"\n'
         text += f"exec.command = {json.dumps(['sh', '-c', command])}\n"
+        text += f'exec.user = "{user}"\n' if user else ""
     (folder / "sidecar.toml").write_text(text)
 
 
@@ -69,6 +73,32 @@ def test_try_predicts_what_passes_in_the_service_and_the_drop_in_lifts_the_sandb
     shell("test -S /run/kubecarp/control.sock")
     shell(LIFT)
     assert tried(shell) == ["Passed", "Passed", "Failed"]
+    wait_status(shell, " 2/3 ")
+
+
+@pytest.mark.slow
+def test_a_check_runs_as_its_user_with_the_narrow_drop_in(shell, tmp_path):
+    user = pwd.getpwnam("daemon")
+    identity = f"{user.pw_uid} {user.pw_gid} {user.pw_dir} daemon daemon"
+    is_user = f'[ "$(id -u) $(id -G) $HOME $USER $LOGNAME" = "{identity}" ] && echo yes >/dev/stderr'
+    has_no_capabilities = "[ $(grep -cE '^Cap(Inh|Prm|Eff|Amb):\\s0+$' /proc/self/status) = 4 ]"
+    hangs = "echo $$ >>/run/daemon/pids; exec sleep 300"
+    configure(tmp_path, is_user, has_no_capabilities, hangs, timeout="2s", user="daemon")
+    shell(f"install -d -o daemon /run/daemon; systemctl start {NAME}")
+    remedy = "the service may not run programs as daemon; install /usr/share/kubecarp/check-user.conf"
+    wait_status(shell, remedy)
+    assert remedy in shell(f"{NAME} check 2>&1")
+    assert f"c0 fails: {remedy}" in shell(f"! {NAME} check --try")
+
+    shell(ALLOW_USERS)
+    wait_status(shell, " 2/3 ")
+    wait_status(shell, "killed after 2 s")
+    shell("! test -d /proc/$(head -n 1 /run/daemon/pids)")
+    assert remedy not in shell(f"{NAME} check 2>&1")
+    assert tried(shell) == ["Passed", "Passed", "Failed"]
+    assert shell("stat -c %U /var/lib/kubecarp") == "root"
+
+    shell(LIFT)  # Both drop-ins work together.
     wait_status(shell, " 2/3 ")
 
 

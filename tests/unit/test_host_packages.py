@@ -55,6 +55,7 @@ def test_the_debian_package_has_its_files_with_modes_that_do_not_depend_on_the_u
     assert "./usr/share/doc/kubecarp/examples/sidecar.toml" in modes
     assert [name for name in modes if "unrestricted" in name] == ["./usr/share/kubecarp/unrestricted.conf"]
     assert [name for name in modes if "drain.conf" in name] == ["./usr/share/kubecarp/drain.conf"]
+    assert [name for name in modes if "check-user" in name] == ["./usr/share/kubecarp/check-user.conf"]
     assert "./etc/" not in modes, "an installation must not bring or replace a configuration"
     assert "./usr/share/bash-completion/completions/carp-sidecar" in modes
     assert "./usr/share/zsh/vendor-completions/_carp-sidecar" in modes

@@ -209,7 +209,7 @@ class Host:
 
         loop.before_send = stall
 
-    async def _run_program(self, argv, *, timeout_s, environment=None, on_start=None):
+    async def _run_program(self, argv, *, timeout_s, environment=None, on_start=None, user=""):
         program = self.programs.get(argv[0], Program())
         call = Call(list(argv), dict(environment or {}), self._world.now)
         self.calls.append(call)

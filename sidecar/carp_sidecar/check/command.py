@@ -78,8 +78,10 @@ def _load_and_check(path: str) -> SidecarConfig:
         path = file_of_unit
         sandbox = unit.sandbox if unit else SHIPPED
     else:
-        unit = None
         sandbox = _sandbox_for_other_file(path)
+        if unit:  # Do not ask for a drop-in that is installed already.
+            sandbox = replace(sandbox, may_switch_user=unit.sandbox.may_switch_user)
+        unit = None
     key_files: list[str] = []
     texts: list[str] = []
     config = load(path, on_key_file=key_files.append, on_text=texts.append)

@@ -12,6 +12,7 @@ import shlex
 import shutil
 import stat
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from carp_protocol.errors import Problem
@@ -19,7 +20,7 @@ from carp_protocol.settings.config import Exec, GroupConfig, SidecarConfig
 from carp_sidecar.check.access import access_problem, first_hidden_folder, first_inaccessible
 from carp_sidecar.check.keepalived_calls import keepalived_notes
 from carp_sidecar.check.script_files import read_scripts
-from carp_sidecar.runtime.sandbox import HOMES, Sandbox, folder_around, paths_in
+from carp_sidecar.runtime.sandbox import HOMES, Sandbox, cannot_switch_to, folder_around, paths_in
 
 _SUGGESTED_FOLDER = "/usr/local/bin"
 _INTERPRETER = re.compile(rb"#![ \t]*([^ \t\n\0]+)")
@@ -37,15 +38,17 @@ class _BadCommand(Exception):
 
 
 def program_problems(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
-    """Yield at most one note for each command in the configuration."""
+    """Yield at most one note for each command in the configuration, and one for its user."""
     for index, group in enumerate(config.groups):
-        for setting, (program, *arguments) in commands(group):
+        for setting, (program, *arguments), user in commands(group):
             try:
                 _check_is_one_word(program, arguments)
-                _check_program(program, sandbox)
-                _check_arguments(arguments, sandbox)
+                _check_program(program, sandbox_of(user, sandbox))
+                _check_arguments(arguments, sandbox_of(user, sandbox))
             except _BadCommand as error:
                 yield Problem(f"group[{index}].{setting}", str(error))
+            if problem := user_problem(user, sandbox):
+                yield Problem(f"group[{index}].{setting}.exec.user", problem)
 
 
 def script_notes(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
@@ -56,7 +59,7 @@ def script_notes(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
             f"health_checks[{place}]": check.failure_threshold
             for place, check in enumerate(group.health_checks)
         }
-        for setting, command in commands(group):
+        for setting, command, _ in commands(group):
             threshold = thresholds.get(setting, 1)
             if (command, threshold) in seen:
                 continue
@@ -67,15 +70,32 @@ def script_notes(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
                 yield Problem(f"group[{index}].{setting}", note)
 
 
-def commands(group: GroupConfig) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield the name of the setting and the command line for each command of the group."""
+def user_problem(user: str, sandbox: Sandbox) -> str:
+    """Return why the service cannot run a check as ``user``, with the remedy, or "" if it can."""
+    if not user or os.name != "posix":
+        return ""
+    from carp_sidecar.runtime.users import find_account, unknown_user  # Windows has no pwd.
+
+    account = find_account(user)
+    if account is None:
+        return unknown_user(user)
+    return cannot_switch_to(user) if account.uid and not sandbox.may_switch_user else ""
+
+
+def sandbox_of(user: str, sandbox: Sandbox) -> Sandbox:
+    """Return the restrictions for a command of ``user``, who may open files that root cannot."""
+    return sandbox if user in ("", "root") else replace(sandbox, obeys_permissions=False)
+
+
+def commands(group: GroupConfig) -> Iterator[tuple[str, tuple[str, ...], str]]:
+    """Yield the name of the setting, the command line and the user of each command of the group."""
     if group.hook:
-        yield "hook", group.hook
+        yield "hook", group.hook, ""
     if group.prepare:
-        yield "prepare", group.prepare
+        yield "prepare", group.prepare, ""
     for index, check in enumerate(group.health_checks):
         if isinstance(check.action, Exec):
-            yield f"health_checks[{index}]", check.action.command
+            yield f"health_checks[{index}]", check.action.command, check.action.user
 
 
 def _check_is_one_word(program: str, arguments: Sequence[str]) -> None:

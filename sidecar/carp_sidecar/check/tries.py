@@ -14,12 +14,19 @@ from carp_common.status.sidecar import PRIMARY_CHECK
 from carp_protocol.settings.config import Exec, GroupConfig, HealthCheck
 from carp_sidecar.check.addresses import read_links
 from carp_sidecar.check.keepalived_calls import stopping_place
+from carp_sidecar.check.programs import user_problem
 from carp_sidecar.check.script_files import read_scripts
 from carp_sidecar.check.unit import Unit
-from carp_sidecar.check.unit_copy import installed_settings, run_in_unit, without_restrictions
+from carp_sidecar.check.unit_copy import (
+    as_user,
+    installed_settings,
+    run_in_unit,
+    without_restrictions,
+)
 from carp_sidecar.health_checks.monitor import run_once
 from carp_sidecar.kernel.links import Links
 from carp_sidecar.runtime.sandbox import LIFT_SANDBOX, SHIPPED
+from carp_sidecar.runtime.users import find_account
 
 
 class Result(StrEnum):
@@ -84,12 +91,16 @@ def _try_check(check: HealthCheck, unit: Unit | None) -> tuple[Result, str]:
             reason = f"{scripts.unread[0]} is too much to search for a stop of keepalived"
             return Result.SKIPPED, f"was not run, because {reason}"
         if unit:
-            return _try_command(check.action.command, check.timeout_s)
+            return _try_command(check.action, check.timeout_s, unit)
     passed, message = asyncio.run(run_once(check, read_links() or Links()))
     return (Result.PASSED, "passes") if passed else (Result.FAILED, f"fails: {message}")
 
 
-def _try_command(command: Sequence[str], timeout_s: float) -> tuple[Result, str]:
+def _try_command(action: Exec, timeout_s: float, unit: Unit) -> tuple[Result, str]:
+    if problem := user_problem(action.user, unit.sandbox):
+        return Result.FAILED, f"fails: {problem}"
+    account = find_account(action.user) if action.user else None
+    command = as_user(account, action.command) if account else action.command
     settings = installed_settings()
     inside = run_in_unit(settings, command, timeout_s)
     if not inside.problem:

@@ -9,12 +9,14 @@ import re
 import shlex
 import signal
 import subprocess
+import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
 from carp_protocol.errors import CarpError
 from carp_sidecar.runtime.subprocesses import Outcome, last_line_of
+from carp_sidecar.runtime.users import Account
 
 _RUNTIME_UNITS = Path("/run/systemd/system")
 _SYSTEMCTL_S = 30.0
@@ -34,6 +36,18 @@ _ENVIRONMENT_SETTINGS = (
     "NetworkNamespacePath",
 )
 """The settings that matter to a command, but are no restrictions."""
+_SWITCH_USER = """\
+import os, sys
+uid, gid, *groups = map(int, sys.argv[1].split())
+os.setgroups(groups)
+os.setregid(gid, gid)
+os.setreuid(uid, uid)
+os.execv("/usr/bin/env", ["env", *sys.argv[2:]])
+"""
+"""Changes the user with the same system calls as the daemon, so that it needs the same rights.
+
+With ``User=`` in the copy, systemd would give the daemon's state directory to that user.
+"""
 
 
 class CannotTry(CarpError):
@@ -69,12 +83,22 @@ def without_restrictions(settings: Sequence[str]) -> list[str]:
     return [line for line in settings if line.startswith(_ENVIRONMENT_SETTINGS)]
 
 
+def as_user(account: Account, command: Sequence[str]) -> list[str]:
+    """Return a command line with which root runs ``command`` as another user."""
+    variables = [f"{name}={value}" for name, value in account.environment.items()]
+    if not account.uid:
+        return ["env", *variables, *command]
+    numbers = " ".join(map(str, [account.uid, account.gid, *account.groups]))
+    return [sys.executable, "-I", "-c", _SWITCH_USER, numbers, *variables, *command]
+
+
 def run_in_unit(settings: Sequence[str], command: Sequence[str], timeout_s: float) -> Outcome:
     """Run a command in a unit with these settings, which is removed again. Raises CannotTry."""
     try:
         with (
             tempfile.NamedTemporaryFile(dir="/run") as script,
-            tempfile.NamedTemporaryFile(dir="/run") as output,
+            tempfile.TemporaryDirectory(dir="/run") as folder,
+            tempfile.NamedTemporaryFile(dir=folder) as output,
             tempfile.NamedTemporaryFile(
                 dir=_RUNTIME_UNITS, prefix="kubecarp-try-", suffix=".service"
             ) as unit,
@@ -82,12 +106,14 @@ def run_in_unit(settings: Sequence[str], command: Sequence[str], timeout_s: floa
             # The command is not in the unit, whose ExecStart every user can read. Nor is it an
             # argument of `timeout`, where a check such as `pgrep -f` would find its own pattern.
             Path(script.name).write_bytes(os.fsencode(f"exec {shlex.join(command)} </dev/null\n"))
+            # A command of another user may open /dev/stderr. Nobody else can reach the folder.
+            os.fchmod(output.fileno(), 0o622)
             unit_text = _unit_text(settings, script.name, output.name, timeout_s)
             Path(unit.name).write_bytes(os.fsencode(unit_text))
-            problem = _start(Path(unit.name).name, timeout_s)
+            exit_code, problem = _start(Path(unit.name).name, timeout_s)
             size = output.seek(0, os.SEEK_END)
             output.seek(max(0, size - _TAIL_BYTES))
-            return Outcome(None, last_line_of(output.read(_TAIL_BYTES)), problem)
+            return Outcome(exit_code, last_line_of(output.read(_TAIL_BYTES)), problem)
     except OSError as error:
         raise CannotTry(f"--try cannot write a unit to /run: {error.strerror}") from error
 
@@ -107,12 +133,12 @@ def _unit_text(settings: Sequence[str], script: str, output: str, timeout_s: flo
     return "\n".join(lines) + "\n"
 
 
-def _start(name: str, timeout_s: float) -> str:
-    """Run a unit to its end. Return why its command has failed, or ""."""
+def _start(name: str, timeout_s: float) -> tuple[int | None, str]:
+    """Run a unit to its end. Return the exit code of its command, and why that has failed."""
     try:
         started = _systemctl("start", name, timeout_s=timeout_s + _SYSTEMCTL_S)
         if not started.returncode:
-            return ""
+            return 0, ""
         shown = _systemctl("show", "--property=Result,ExecMainStatus", name).stdout
     finally:
         _systemctl("stop", name)
@@ -122,10 +148,10 @@ def _start(name: str, timeout_s: float) -> str:
     if not status:
         raise CannotTry(f"systemd does not start a copy of the unit: {started.stderr.strip()}")
     if properties.get("Result") == "exit-code":
-        return f"exit code {status}"
+        return status, f"exit code {status}"
     if status == signal.SIGKILL:
-        return f"killed after its `timeout` of {timeout_s:g} s"
-    return f"ended by signal {status}"
+        return None, f"killed after its `timeout` of {timeout_s:g} s"
+    return -status, f"ended by signal {status}"
 
 
 def _systemctl(*words: str, timeout_s: float = _SYSTEMCTL_S) -> subprocess.CompletedProcess[str]:

@@ -17,7 +17,7 @@ from carp_protocol.settings.config import GroupConfig, Mode
 from carp_protocol.settings.notes import group_notes
 from carp_protocol.settings.reader import read_document
 from carp_sidecar.check.access import access_problem, permission_problem
-from carp_sidecar.check.programs import commands
+from carp_sidecar.check.programs import commands, sandbox_of
 from carp_sidecar.runtime.sandbox import SHIPPED, Sandbox
 
 _PLACEHOLDER_KEYS = {Mode.STRICT: b"00" * STRICT_KEY_LENGTH, Mode.COMPATIBLE: b"password"}
@@ -51,9 +51,10 @@ def review(text: str, mode: Mode) -> Iterator[str]:
 
 
 def _program_notes(group: GroupConfig, sandbox: Sandbox) -> Iterator[str]:
-    for _, (program, *_arguments) in commands(group):
+    for _, (program, *_arguments), user in commands(group):
         path = Path(program)
-        if path.is_absolute() and (reason := permission_problem(path, os.X_OK, sandbox)):
+        own = sandbox_of(user, sandbox)
+        if path.is_absolute() and (reason := permission_problem(path, os.X_OK, own)):
             yield f"{group.name}: the service cannot run {program}, because {reason}"
 
 

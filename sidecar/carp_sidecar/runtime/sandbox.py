@@ -60,6 +60,8 @@ class Sandbox:
     """The folders that systemd creates or mounts at startup. They are writable too."""
     required: tuple[str, ...] = ()
     """The paths that must exist, or systemd does not start the service."""
+    may_switch_user: bool = False
+    """Whether the service can run a health check as another user."""
 
 
 SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
@@ -70,6 +72,16 @@ LIFT_SANDBOX = (
     "  systemctl daemon-reload && systemctl try-restart carp-sidecar",
 )
 """The commands that give scripts all rights of root, indented for a message."""
+SWITCHING_CAPABILITIES = {"cap_kill": 5, "cap_setgid": 6, "cap_setuid": 7}
+"""The capabilities that start and kill a program of another user, with their numbers."""
+
+
+def cannot_switch_to(user: str) -> str:
+    """Return the message for a service that lacks the rights to run a check as ``user``."""
+    return (
+        f"the service may not run programs as {user}; "
+        "install /usr/share/kubecarp/check-user.conf as its first lines say"
+    )
 
 
 def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
@@ -105,6 +117,10 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
     mounts = _targets(properties, "BindPaths", "BindReadOnlyPaths")
     is_root = properties.get("User", "") in ("", "root")
     may_read_everything = "cap_dac_" in properties.get("CapabilityBoundingSet", "")
+    # A user other than root gets only the ambient capabilities.
+    capabilities = _entries(
+        properties, "CapabilityBoundingSet" if is_root else "AmbientCapabilities"
+    )
     has_other_group = properties.get("Group", "") not in ("", "root")
     has_other_groups = has_other_group or bool(properties.get("SupplementaryGroups"))
     # A leading "!" means that the directory may be missing.
@@ -123,6 +139,7 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
         writable=tuple(writable),
         made=_DEFAULT_DIRECTORIES.union(made),
         required=tuple(required),
+        may_switch_user=SWITCHING_CAPABILITIES.keys() <= set(capabilities),
     )
 
 

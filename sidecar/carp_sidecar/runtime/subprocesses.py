@@ -12,8 +12,10 @@ import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 from carp_sidecar.runtime.lateness import timeout_while_running
+from carp_sidecar.runtime.users import Account, UnusableUser, usable_account
 
 _TAIL_BYTES = 4096
 """How much of the end of the output is kept. Only the last line is shown."""
@@ -141,13 +143,25 @@ async def run_program(
     timeout_s: float,
     environment: Mapping[str, str] | None = None,
     on_start: Callable[[int], object] = lambda _: None,
+    user: str = "",
 ) -> Outcome:
     """Run ``argv`` and return how it ended. The arguments get no shell expansion.
 
     After ``timeout_s``, or if the caller is cancelled, the whole process group is killed. What a
     program leaves running when it exits continues, and its output is discarded.
-    ``on_start`` is called with the process ID.
+    ``on_start`` is called with the process ID. With ``user``, the program runs as that user.
     """
+    account = None
+    if user:
+        try:
+            async with timeout_while_running(timeout_s):
+                account = await usable_account(user)
+        except UnusableUser as error:
+            return Outcome(None, "", str(error))
+        except TimeoutError:
+            problem = f"the lookup of the user {user} took more than {timeout_s:g} s"
+            return Outcome(None, "", problem, timed_out=True)
+        environment = {**account.environment, **(environment or {})}
     command = tuple(argv)
     stuck = _stuck_processes.pop(command, None)
     # Another run would hang at the same place, and the processes would pile up.
@@ -165,6 +179,8 @@ async def run_program(
         return _not_started(argv, error)
     try:
         try:
+            if account:  # Otherwise only root could open the pipe again, as /dev/stderr.
+                os.fchmod(tail.write_end, 0o622)
             process = await asyncio.create_subprocess_exec(
                 *_LAUNCHER,
                 *argv,
@@ -174,6 +190,7 @@ async def run_program(
                 cwd="/",
                 env=_environment(environment or {}),
                 start_new_session=True,
+                **_credentials(account),
             )
         finally:
             os.close(tail.write_end)  # The program has its own copy.
@@ -201,6 +218,16 @@ async def run_program(
     return Outcome(code, last_line, _describe_exit(code) if code else "")
 
 
+def _credentials(account: Account | None) -> dict[str, Any]:
+    """Return the arguments of ``Popen`` for an account.
+
+    The kernel clears all capabilities of a process that gives up the user ID of root.
+    """
+    if account is None or account.uid == os.geteuid():
+        return {}
+    return {"user": account.uid, "group": account.gid, "extra_groups": account.groups}
+
+
 def _not_started(argv: Sequence[str], error: Exception) -> Outcome:
     cause = getattr(error, "strerror", None) or error
     return Outcome(None, "", f"{argv[0]} cannot be started by {_LAUNCHER[0]}: {cause}")
@@ -209,7 +236,7 @@ def _not_started(argv: Sequence[str], error: Exception) -> Outcome:
 def _kill_group(pid: int) -> None:
     try:
         os.killpg(pid, signal.SIGKILL)
-    except (ProcessLookupError, PermissionError):  # It has exited, or runs as another user now.
+    except (ProcessLookupError, PermissionError):  # It has exited, or has changed its user itself.
         return
 
 

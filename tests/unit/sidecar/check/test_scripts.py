@@ -188,3 +188,16 @@ def test_a_second_notify_script_does_not_hide_the_failure_of_the_first():
     call = [*group["hook"], "web", "51", "eth0", "BACKUP", "MASTER", "requested"]
     done = subprocess.run(call, capture_output=True, text=True, timeout=30, check=False)
     assert (done.returncode, done.stdout) == (1, "INSTANCE web MASTER 100\n")
+
+
+def test_check_names_a_user_who_is_unknown_or_needs_the_drop_in(tmp_path, check, capsys):
+    check("true")
+    text = (tmp_path / "sidecar.toml").read_text()
+    said = {}
+    for user in ("root", "daemon", "no-such-user"):
+        (tmp_path / "sidecar.toml").write_text(text.replace('["true"]', f'["true"], user = "{user}"'))
+        assert main(["check", str(tmp_path / "sidecar.toml")]) == 0
+        said[user] = capsys.readouterr().err
+    assert "exec.user" not in said["root"]
+    assert "exec.user: the service may not run programs as daemon; install " in said["daemon"]
+    assert "exec.user: this host has no user no-such-user; create" in said["no-such-user"]
