@@ -10,8 +10,7 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import NamedTuple
 
-from carp_common.status.sidecar import PRIMARY_CHECK
-from carp_protocol.settings.config import Exec, GroupConfig, HealthCheck
+from carp_protocol.settings.config import OTHER_ROLE_EXIT_CODE, Exec, GroupConfig, HealthCheck
 from carp_sidecar.check.addresses import read_links
 from carp_sidecar.check.keepalived_calls import stopping_place
 from carp_sidecar.check.programs import user_problem
@@ -23,7 +22,8 @@ from carp_sidecar.check.unit_copy import (
     run_in_unit,
     without_restrictions,
 )
-from carp_sidecar.health_checks.monitor import run_once
+from carp_sidecar.health_checks.monitor import Attempt, run_attempt
+from carp_sidecar.health_checks.roles import RoleFailure
 from carp_sidecar.kernel.links import Links
 from carp_sidecar.runtime.sandbox import LIFT_SANDBOX, SHIPPED
 from carp_sidecar.runtime.users import find_account
@@ -39,6 +39,15 @@ class Result(StrEnum):
     SKIPPED = "Skipped"
 
 
+class _Trial(NamedTuple):
+    result: Result
+    message: str
+    needs_attention: bool = True
+
+
+_PASSED = _Trial(Result.PASSED, "passes", needs_attention=False)
+
+
 class TriedCheck(NamedTuple):
     """The result of one health check. ``message`` is worded to follow its name."""
 
@@ -46,18 +55,13 @@ class TriedCheck(NamedTuple):
     check: str
     result: Result
     message: str
-
-    @property
-    def needs_attention(self) -> bool:
-        """Whether the result makes the command fail."""
-        if self.result is Result.FAILED:
-            return self.check != PRIMARY_CHECK
-        return self.result in (Result.SANDBOX, Result.STOPS_KEEPALIVED)
+    needs_attention: bool
+    """Whether the result makes the command fail."""
 
 
 def try_checks(groups: Sequence[GroupConfig], unit: Unit | None) -> list[TriedCheck]:
     """Run the health checks. One that several groups share runs once. Raises CannotTry."""
-    results: dict[HealthCheck, tuple[Result, str]] = {}
+    results: dict[HealthCheck, _Trial] = {}
     tried = []
     for group in groups:
         for check in group.health_checks:
@@ -81,31 +85,46 @@ def describe(tried: Sequence[TriedCheck], unit: Unit | None) -> Iterator[str]:
         yield from LIFT_SANDBOX
 
 
-def _try_check(check: HealthCheck, unit: Unit | None) -> tuple[Result, str]:
+def _try_check(check: HealthCheck, unit: Unit | None) -> _Trial:
     if isinstance(check.action, Exec):
         sandbox = unit.sandbox if unit else SHIPPED
         scripts = read_scripts(check.action.command, sandbox.search_path)
         if place := stopping_place(scripts.lines):
-            return Result.STOPS_KEEPALIVED, f"was not run, because {place} may stop keepalived"
+            message = f"was not run, because {place} may stop keepalived"
+            return _Trial(Result.STOPS_KEEPALIVED, message)
         if scripts.unread:
             reason = f"{scripts.unread[0]} is too much to search for a stop of keepalived"
-            return Result.SKIPPED, f"was not run, because {reason}"
+            return _Trial(Result.SKIPPED, f"was not run, because {reason}", needs_attention=False)
         if unit:
-            return _try_command(check.action, check.timeout_s, unit)
-    passed, message = asyncio.run(run_once(check, read_links() or Links()))
-    return (Result.PASSED, "passes") if passed else (Result.FAILED, f"fails: {message}")
+            return _try_command(check, check.action, unit)
+    attempt = asyncio.run(run_attempt(check, read_links() or Links()))
+    return _PASSED if attempt.passed else _failure(check, attempt, "fails")
 
 
-def _try_command(action: Exec, timeout_s: float, unit: Unit) -> tuple[Result, str]:
+def _try_command(check: HealthCheck, action: Exec, unit: Unit) -> _Trial:
     if problem := user_problem(action.user, unit.sandbox):
-        return Result.FAILED, f"fails: {problem}"
+        return _Trial(Result.FAILED, f"fails: {problem}")
     account = find_account(action.user) if action.user else None
     command = as_user(account, action.command) if account else action.command
     settings = installed_settings()
-    inside = run_in_unit(settings, command, timeout_s)
+    inside = run_in_unit(settings, command, check.timeout_s)
     if not inside.problem:
-        return Result.PASSED, "passes"
-    outside = run_in_unit(without_restrictions(settings), command, timeout_s)
-    if outside.problem:
-        return Result.FAILED, f"fails, also without the sandbox: {outside.failure}"
-    return Result.SANDBOX, f"fails only in the sandbox of the systemd unit: {inside.failure}"
+        return _PASSED
+    outside = run_in_unit(without_restrictions(settings), command, check.timeout_s)
+    # A check of a role fails on a standby in any case, but only without the sandbox may it get as
+    # far as the server.
+    finds_role = check.role and outside.exit_code == OTHER_ROLE_EXIT_CODE != inside.exit_code
+    if finds_role or not outside.problem:
+        message = f"fails only in the sandbox of the systemd unit: {inside.failure}"
+        return _Trial(Result.SANDBOX, message)
+    attempt = Attempt(False, outside.failure, exit_code=outside.exit_code)
+    return _failure(check, attempt, "fails, also without the sandbox")
+
+
+def _failure(check: HealthCheck, attempt: Attempt, verb: str) -> _Trial:
+    """Describe a failed attempt. As in the status, a server in another role is no fault."""
+    role_failure = attempt.role_failure(check)
+    if role_failure is RoleFailure.OTHER_ROLE:
+        verb = "finds the server in another role"
+    is_expected = role_failure in (RoleFailure.OTHER_ROLE, RoleFailure.UNCLEAR)
+    return _Trial(Result.FAILED, f"{verb}: {attempt.message}", needs_attention=not is_expected)

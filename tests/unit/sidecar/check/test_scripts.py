@@ -34,8 +34,9 @@ def check(tmp_path, capsys, monkeypatch):
     (tmp_path / "key").touch(0o600)
     (tmp_path / "key").write_text("9f" * 32)
 
-    def run(program, *options, name="alive", more="", failures=3):
+    def run(program, *options, name="alive", more="", failures=3, role=""):
         settings = f'name = "{name}", timeout = "10s", failure_threshold = {failures}'
+        settings += f', role = "{role}"' if role else ""
         checks = f'health_checks = [{{ {settings}, exec = {{ command = ["{program}"] }} }}]\n'
         (tmp_path / "sidecar.toml").write_text(GROUP + checks + more)
         return main(["check", str(tmp_path / "sidecar.toml"), *options]), "".join(capsys.readouterr())
@@ -118,14 +119,20 @@ def test_try_runs_no_hook_and_no_script_that_stops_keepalived(script, tmp_path, 
     assert not (tmp_path / "ran").exists()
 
 
-@pytest.mark.parametrize("name, code, expected", [("alive", 0, 0), ("alive", 3, 1), ("primary", 3, 0)])
-def test_only_try_runs_a_check_and_it_does_so_once(script, tmp_path, check, name, code, expected):
+@pytest.mark.parametrize("role, code, expected", [("", 0, 0), ("", 3, 1), ("", 100, 1), ("Primary", 3, 0), ("Primary", 127, 1)])
+def test_only_try_runs_a_check_and_it_does_so_once(script, tmp_path, check, role, code, expected):
     path = script(f"echo ran | tee -a {tmp_path}/ran; exit {code}")
     assert check(path)[0] == 0
-    result, said = check(path, "--try", "-o", "json", name=name)
+    result, said = check(path, "--try", "-o", "json", role=role)
     assert result == expected
-    assert json.loads(said)["tried"][0]["message"] == ("fails: exit code 3: ran" if code else "passes")
+    assert json.loads(said)["tried"][0]["message"] == (f"fails: exit code {code}: ran" if code else "passes")
     assert (tmp_path / "ran").read_text() == "ran\n"
+
+
+@pytest.mark.parametrize("role", ["Primary", "Replica"])
+def test_a_server_in_another_role_needs_no_attention(script, check, role):
+    code, said = check(script("exit 100"), "--try", role=role)
+    assert (code, "alive finds the server in another role: exit code 100" in said) == (0, True)
 
 
 def test_a_copy_of_the_unit_starts_stops_and_removes_nothing_else():
