@@ -372,7 +372,8 @@ def _add_client_commands(commands: _Commands) -> None:
         "demote",
         "move the addresses off this host until `undemote`",
         "Demotes this host in a group, and prints which addresses have moved. The demotion\n"
-        "lasts until you run `undemote`, even if the host restarts.\n\n"
+        "lasts until you run `undemote`, even if the host restarts. The exit code is 1 if an\n"
+        "address stays on this host.\n\n"
         "AMOUNT is not subtracted from the priority. In Strict mode, the least demoted member\n"
         "that can serve becomes master, and priorities matter only between equally demoted\n"
         "members. So even `demote web 1` moves the addresses from a host with priority 255 to\n"

@@ -198,7 +198,7 @@ def test_an_interface_that_is_flushed_gets_its_address_back(lab: Lab, virtual_ma
 @pytest.mark.slow
 def test_a_demotion_by_hand_outlives_a_restart(lab: Lab) -> None:
     (member,) = start_cluster(lab, 1, **STEADY)
-    assert member.cli("demote", "web").returncode == 0
+    assert member.cli("demote", "web").returncode == 1  # The address has nowhere to go.
     member.kill()  # at once: what was answered is kept
     assert member.start().wait_state("MASTER")["demotion"]["total"] == 128
 

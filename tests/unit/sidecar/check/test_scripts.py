@@ -119,7 +119,9 @@ def test_try_runs_no_hook_and_no_script_that_stops_keepalived(script, tmp_path, 
     assert not (tmp_path / "ran").exists()
 
 
-@pytest.mark.parametrize("role, code, expected", [("", 0, 0), ("", 3, 1), ("", 100, 1), ("Primary", 3, 0), ("Primary", 127, 1)])
+@pytest.mark.parametrize(
+    "role, code, expected", [("", 0, 0), ("", 3, 1), ("", 100, 1), ("Primary", 3, 0), ("Primary", 127, 1)]
+)
 def test_only_try_runs_a_check_and_it_does_so_once(script, tmp_path, check, role, code, expected):
     path = script(f"echo ran | tee -a {tmp_path}/ran; exit {code}")
     assert check(path)[0] == 0

@@ -51,19 +51,29 @@ def test_a_group_whose_demotion_was_at_its_limit_is_listed_with_its_sync_group()
 
 
 @pytest.mark.parametrize(
-    "later, line",
+    "later, line, code",
     [
-        (group_status("web"), "web: 172.27.27.13 has moved to 172.27.27.2"),
-        (master(total=1, mode="Compatible"), "web: nothing has moved yet; 172.27.27.13 will move if"),
+        (group_status("web"), "web: 172.27.27.13 has moved to 172.27.27.2", 0),
+        (master(total=1, mode="Compatible"), "web: nothing has moved yet; 172.27.27.13 will move if", 1),
+        (master(excluded=True, state="BACKUP", master=None), "web: 172.27.27.13 will move to another", 0),
     ],
 )
-def test_the_command_waits_for_a_successor(monkeypatch, capsys, later, line):
+def test_the_command_waits_for_a_successor(monkeypatch, capsys, later, line, code):
     statuses = itertools.chain([master(), master(total=1), master(total=1)], itertools.repeat(later))
     monkeypatch.setattr(client, "_DEMOTION_WAIT_S", 0.2)
     monkeypatch.setattr(client, "_run_command", lambda *_: 0)
     monkeypatch.setattr(client, "_groups_if_known", lambda _: {"web": next(statuses)})
-    assert main(["demote", "web", "1"]) == 0
+    assert main(["demote", "web", "1"]) == code
     assert capsys.readouterr().out.startswith(line)
+
+
+def test_a_compatible_backup_gets_the_time_of_its_timer(monkeypatch):
+    waiting = master(total=128, mode="Compatible", interval_s=10)
+    statuses = itertools.chain([waiting] * 4, itertools.repeat(group_status("web")))
+    monkeypatch.setattr(client, "_DEMOTION_WAIT_S", 0.0)
+    monkeypatch.setattr(client, "_run_command", lambda *_: 0)
+    monkeypatch.setattr(client, "_groups_if_known", lambda _: {"web": next(statuses)})
+    assert main(["demote", "web"]) == 0
 
 
 def test_the_command_prints_the_effects_only_as_text(tmp_path, capsys, monkeypatch):
@@ -72,8 +82,12 @@ def test_the_command_prints_the_effects_only_as_text(tmp_path, capsys, monkeypat
     served.daemon.document["groups"] = [master(total=1)]
     command = ["demote", "web", "1", "--socket", str(served.path)]
     try:
-        assert main(command) == 0
+        assert main(command) == 1
         assert capsys.readouterr().out.startswith("web: demoted\nweb: nothing has moved, so this host still has")
+        assert main([*command, "-o", "json"]) == 1
+        out, err = capsys.readouterr()
+        assert json.loads(out)["ok"]
+        assert err.startswith("web: nothing has moved")
         served.daemon.document["groups"] = [group_status("web")]
         assert main(command) == 0
         assert capsys.readouterr().out == "web: demoted\nnothing moves, because this host is not the master\n"
