@@ -19,6 +19,7 @@ pytestmark = pytest.mark.needs("netns", "machines", "/usr/lib/systemd/systemd", 
 LIFT = LIFT.replace("/usr/share/kubecarp", str(UNIT.parent))
 (ALLOW_USERS,) = code_blocks("docs/how-to/hosts.md", "Run a check as another user")
 ALLOW_USERS = ALLOW_USERS.replace("/usr/share/kubecarp", str(UNIT.parent))
+(MOUNT_HOOK,) = code_blocks("docs/how-to/hosts.md", "Mount a disk from a hook")
 GROUP = f'[[group]]\nname = "web"\nvhid = 9\naddresses = ["{VIP4}"]\nauthentication = {{ key_file = "key" }}\n'
 NGINX = "/usr/local/sbin/nginx -c /etc/kubecarp/nginx.conf"
 PING = "ping -c 2 -i 0.2 10.77.0.200"
@@ -33,10 +34,10 @@ def shell(lab, tmp_path):
         yield lambda line: system.run("env", "PATH=/usr/local/sbin:/usr/sbin:/usr/bin", "sh", "-ec", line, timeout_s=90)
 
 
-def configure(folder, *commands, hook="true", timeout="10s", user=""):
+def configure(folder, *commands, hook="true", timeout="10s", period="10s", user=""):
     text = GROUP + f'advertisement_interval = "200ms"\nhook = {json.dumps(["sh", "-c", hook, "hook"])}\n'
     for number, command in enumerate(commands):
-        text += f'[[group.health_checks]]\nname = "c{number}"\ntimeout = "{timeout}"\n'
+        text += f'[[group.health_checks]]\nname = "c{number}"\ntimeout = "{timeout}"\nperiod = "{period}"\n'
         text += f"exec.command = {json.dumps(['sh', '-c', command])}\n"
         text += f'exec.user = "{user}"\n' if user else ""
     (folder / "sidecar.toml").write_text(text)
@@ -83,7 +84,7 @@ def test_a_check_runs_as_its_user_with_the_narrow_drop_in(shell, tmp_path):
     is_user = f'[ "$(id -u) $(id -G) $HOME $USER $LOGNAME" = "{identity}" ] && echo yes >/dev/stderr'
     has_no_capabilities = "[ $(grep -cE '^Cap(Inh|Prm|Eff|Amb):\\s0+$' /proc/self/status) = 4 ]"
     hangs = "echo $$ >>/run/daemon/pids; exec sleep 300"
-    configure(tmp_path, is_user, has_no_capabilities, hangs, timeout="2s", user="daemon")
+    configure(tmp_path, is_user, has_no_capabilities, hangs, timeout="2s", period="1s", user="daemon")
     shell(f"install -d -o daemon /run/daemon; systemctl start {NAME}")
     remedy = "the service may not run programs as daemon; install /usr/share/kubecarp/check-user.conf"
     wait_status(shell, remedy)
@@ -100,6 +101,44 @@ def test_a_check_runs_as_its_user_with_the_narrow_drop_in(shell, tmp_path):
 
     shell(LIFT)  # Both drop-ins work together.
     wait_status(shell, " 2/3 ")
+
+
+@pytest.fixture
+def is_mounted(shell):
+    """Tells whether the host sees /srv/share. Its mounts propagate, as systemd arranges outside a container."""
+    shell("mount -t tmpfs none /srv; mkdir /srv/share; mount --make-rshared /")
+    return lambda: bool(shell("findmnt -n /srv/share || true"))
+
+
+@pytest.mark.slow
+def test_the_hook_of_the_guide_mounts_a_disk_in_the_sandbox(shell, tmp_path, is_mounted):
+    shell("printf '[Mount]\\nWhat=none\\nWhere=/srv/share\\nType=tmpfs\\n' >/run/systemd/system/srv-share.mount")
+    configure(tmp_path, hook=MOUNT_HOOK)
+    assert "forbids" not in shell(f"{NAME} check 2>&1")
+    shell(f"systemctl start {NAME}")
+    wait_until(is_mounted, 60, "the disk is mounted")
+    shell(f"{NAME} resign web")
+    wait_until(lambda: not is_mounted(), 60, "the disk is unmounted")
+    # The service has a mount namespace of its own, in which a copy would keep the disk busy.
+    shell(f"! grep /srv/share /proc/$(systemctl show --value -p MainPID {NAME})/mounts")
+
+
+@pytest.mark.acceptance
+def test_mount_needs_the_drop_in_and_a_service_without_mounts_of_its_own(shell, tmp_path, is_mounted):
+    configure(tmp_path, hook='[ "$5" != MASTER ] || { mount -t tmpfs none /srv/share && touch /run/mounted; }')
+    assert "runs mount, which the systemd unit forbids" in shell(f"{NAME} check 2>&1")
+    shell(f"systemctl start {NAME}")
+    wait_status(shell, "web: the hook for MASTER failed")
+
+    own = f"/etc/systemd/system/{NAME}.service.d/with-own-mounts.conf"
+    shell(f"mkdir -p $(dirname {own}); printf '[Service]\\nProtectSystem=yes\\n' >{own}; {LIFT}")
+    wait_until(lambda: shell("ls /run/mounted || true"), 60, "the hook has mounted the disk")
+    assert not is_mounted()
+    assert "runs mount" in shell(f"{NAME} check 2>&1")
+
+    shell(f"rm {own}; {LIFT}")
+    wait_until(is_mounted, 60, "the disk is mounted")
+    assert "runs mount" not in shell(f"{NAME} check 2>&1")
 
 
 @pytest.mark.acceptance

@@ -80,7 +80,11 @@ def _load_and_check(path: str) -> SidecarConfig:
     else:
         sandbox = _sandbox_for_other_file(path)
         if unit:  # Do not ask for a drop-in that is installed already.
-            sandbox = replace(sandbox, may_switch_user=unit.sandbox.may_switch_user)
+            sandbox = replace(
+                sandbox,
+                may_switch_user=unit.sandbox.may_switch_user,
+                may_mount=unit.sandbox.may_mount,
+            )
         unit = None
     key_files: list[str] = []
     texts: list[str] = []

@@ -7,7 +7,7 @@ it, because keepalived still serves.
 import re
 from collections.abc import Iterator, Sequence
 
-from carp_sidecar.check.script_files import WORD, ScriptLine
+from carp_sidecar.check.script_files import WORD, ScriptLine, without_messages
 
 _KEEPALIVED = re.compile(
     r"""
@@ -32,12 +32,6 @@ _CONTROLS = re.compile(
     re.VERBOSE,
 )
 """Tells a line that acts on a process, or stores its name, from the subject of a mail."""
-_REDIRECTION = re.compile(r">> *[^\s;&|`(]+")
-_DATE = re.compile(r"\$\(date\b[^()`;&|]*\)|`date\b[^()`;&|]*`")
-_MESSAGE = re.compile(
-    r"""\b(?:echo|logger|printf) (?:"[^"`(]*"|'[^']*'|[^"'`(;&|])*(?=$|[;&]|\|\|)"""
-)
-"""Matches a command that only prints, without a pipe or a command substitution."""
 _FOR_CHECK = "write `exit 1` instead"
 _FOR_HOOK = "write `carp-sidecar resign '*'` instead, which lasts until `undemote`"
 _FOR_QUERY = "ask `systemctl is-active carp-sidecar` or `carp-sidecar status -o json` instead"
@@ -69,19 +63,14 @@ def stopping_place(lines: Sequence[ScriptLine]) -> str:
 
     The name and the verb need not share a line, because a variable may carry the name or the PID.
     """
-    if not any(_STOPS.search(_code(line.text)) for line in lines):
+    if not any(_STOPS.search(without_messages(line.text)) for line in lines):
         return ""
     mentions = sorted(_mentions(lines), key=lambda line: not _STOPS.search(line.text))
     return mentions[0].place if mentions else ""
 
 
-def _code(text: str) -> str:
-    """Return a line without the messages that it prints, and the log to which it appends."""
-    return _REDIRECTION.sub("", _MESSAGE.sub("", _DATE.sub("", text)))
-
-
 def _mentions(lines: Sequence[ScriptLine]) -> Iterator[ScriptLine]:
     for place, text in lines:
-        code = _code(text).replace("[k]", "k")  # as in `ps | grep [k]eepalived`
+        code = without_messages(text).replace("[k]", "k")  # as in `ps | grep [k]eepalived`
         if any(map(_KEEPALIVED.fullmatch, WORD.findall(code))):
             yield ScriptLine(place, code)

@@ -19,6 +19,7 @@ from carp_protocol.errors import Problem
 from carp_protocol.settings.config import Exec, GroupConfig, SidecarConfig
 from carp_sidecar.check.access import access_problem, first_hidden_folder, first_inaccessible
 from carp_sidecar.check.keepalived_calls import keepalived_notes
+from carp_sidecar.check.mounts import mount_notes
 from carp_sidecar.check.script_files import read_scripts
 from carp_sidecar.runtime.sandbox import HOMES, Sandbox, cannot_switch_to, folder_around, paths_in
 
@@ -52,7 +53,7 @@ def program_problems(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Proble
 
 
 def script_notes(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
-    """Yield a note for each line of a script that relies on keepalived."""
+    """Yield a note for each line of a script that relies on keepalived, or mounts a disk."""
     seen = set()
     for index, group in enumerate(config.groups):
         thresholds = {
@@ -66,8 +67,11 @@ def script_notes(config: SidecarConfig, sandbox: Sandbox) -> Iterator[Problem]:
             seen.add((command, threshold))
             lines = read_scripts(command, sandbox.search_path).lines
             is_check = setting in thresholds
-            for note in keepalived_notes(lines, is_check=is_check, failure_threshold=threshold):
-                yield Problem(f"group[{index}].{setting}", note)
+            notes = [*keepalived_notes(lines, is_check=is_check, failure_threshold=threshold)]
+            if not sandbox.may_mount:
+                notes += mount_notes(lines)
+            # The hook of an imported file has the same command for several states.
+            yield from (Problem(f"group[{index}].{setting}", note) for note in dict.fromkeys(notes))
 
 
 def user_problem(user: str, sandbox: Sandbox) -> str:

@@ -19,6 +19,12 @@ WORD = re.compile(r"[\w./@+-]+")
 _COMMENT = re.compile(r"""^\s*#.*|\s#[^#"']*$""")
 _FOLDER_VARIABLE = re.compile(r"\$\w+/")
 _INTERPRETER = re.compile(r"(?:.*/)?(?:(?:ba|da|k|z)?sh|python[\d.]*|perl|source|\.)")
+_REDIRECTION = re.compile(r">> *[^\s;&|`(]+")
+_DATE = re.compile(r"\$\(date\b[^()`;&|]*\)|`date\b[^()`;&|]*`")
+_MESSAGE = re.compile(
+    r"""\b(?:echo|logger|printf) (?:"[^"`(]*"|'[^']*'|[^"'`(;&|])*(?=$|[;&]|\|\|)"""
+)
+"""Matches a command that only prints, without a pipe or a command substitution."""
 _SUFFIXES = (".sh", ".bash", ".py", ".pl")
 _LOCAL_PROGRAMS = ("/usr/local/sbin", "/usr/local/bin")
 _MAX_BYTES = 256 * 1024
@@ -66,6 +72,11 @@ def read_scripts(command: Sequence[str], search_path: str = SHIPPED.search_path)
         scripts.lines += [ScriptLine(f"{path}:{at}", text) for at, text in enumerate(texts, 1)]
         waiting.extend(dict.fromkeys(_named_files(texts, path.parent)))
     return scripts
+
+
+def without_messages(text: str) -> str:
+    """Return a line without the messages that it prints, and the log to which it appends."""
+    return _REDIRECTION.sub("", _MESSAGE.sub("", _DATE.sub("", text)))
 
 
 def _named_files(texts: Sequence[str], folder: Path) -> Iterator[tuple[Path, bool]]:

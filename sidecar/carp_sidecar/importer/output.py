@@ -18,7 +18,8 @@ from carp_sidecar.runtime.sandbox import LIFT_SANDBOX
 SANDBOX_NOTE = (
     "A hook is killed after 30 s, so let it start longer work in the background.",
     "Scripts run in a sandbox of systemd. They cannot use sudo, inspect or signal the processes of",
-    "other users, bind a port below 1024, see /home, /root and /tmp, or write to /etc and /usr.",
+    "other users, mount a disk, bind a port below 1024, see /home, /root and /tmp, or write to",
+    "/etc and /usr.",
     "`carp-sidecar check --try` tests the health checks there, but no hook.",
     "To give scripts the rights that they had before, run:",
     *LIFT_SANDBOX,

@@ -62,6 +62,8 @@ class Sandbox:
     """The paths that must exist, or systemd does not start the service."""
     may_switch_user: bool = False
     """Whether the service can run a health check as another user."""
+    may_mount: bool = False
+    """Whether the service can mount a disk so that the host sees it."""
 
 
 SHIPPED = Sandbox((*HOMES, *TEMPORARY), SYSTEM, obeys_permissions=True)
@@ -115,6 +117,10 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
         if not entry.startswith("-")
     ]
     mounts = _targets(properties, "BindPaths", "BindReadOnlyPaths")
+    # Each of these settings gives the service a mount namespace, from which no mount gets out.
+    has_own_mounts = bool(
+        hidden or read_only or _entries(properties, "ReadWritePaths", "BindPaths")
+    )
     is_root = properties.get("User", "") in ("", "root")
     may_read_everything = "cap_dac_" in properties.get("CapabilityBoundingSet", "")
     # A user other than root gets only the ambient capabilities.
@@ -140,6 +146,7 @@ def read_sandbox(properties: Mapping[str, str]) -> Sandbox:
         made=_DEFAULT_DIRECTORIES.union(made),
         required=tuple(required),
         may_switch_user=SWITCHING_CAPABILITIES.keys() <= set(capabilities),
+        may_mount="cap_sys_admin" in capabilities and not has_own_mounts,
     )
 
 

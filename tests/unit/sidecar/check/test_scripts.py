@@ -210,3 +210,29 @@ def test_check_names_a_user_who_is_unknown_or_needs_the_drop_in(tmp_path, check,
     assert "exec.user" not in said["root"]
     assert "exec.user: the service may not run programs as daemon; install " in said["daemon"]
     assert "exec.user: this host has no user no-such-user; create" in said["no-such-user"]
+
+
+@pytest.mark.parametrize(
+    "text, program",
+    [
+        ("mount /dev/drbd0 /srv/share", "mount"),
+        ('mountpoint -q /srv || /bin/mount -t nfs filer:/export "$TARGET"', "mount"),
+        ("mount -a", "mount"),
+        ("umount -l ${SHARE}", "umount"),
+        ('run(["mount", "/srv/share"])', "mount"),
+        ("drbdadm -- --force primary share", "drbdadm"),
+        ("mount | grep -q /srv/share", ""),
+        ("mount -t nfs >/dev/null", ""),
+        ("mountpoint -q /srv/share", ""),
+        ("drbdadm role share | grep -q primary", ""),
+        ('echo "cannot mount /srv/share"', ""),
+        ("systemctl start srv-share.mount /srv/other", ""),
+        ("systemd-mount /dev/drbd0 /srv/share", ""),
+    ],
+)
+def test_import_and_check_name_a_line_that_mounts_a_disk(script, imported, check, text, program):
+    path = script(text)
+    code, said = imported(f"{INSTANCE}notify_master {path}\n}}")
+    assert code == bool(program)
+    for output in said, check("true", more=f'hook = ["{path}"]')[1]:
+        assert (f"{path}:2 runs {program}" in output) == bool(program)
