@@ -47,10 +47,15 @@ class Scripts:
     """The scripts that exceed the limits of size or number."""
 
 
+def command_lines(command: Sequence[str]) -> list[ScriptLine]:
+    """Return the lines of the command itself, without reading any file."""
+    return [ScriptLine("the command", text) for text in " ".join(command).split("\n")]
+
+
 def read_scripts(command: Sequence[str], search_path: str = SHIPPED.search_path) -> Scripts:
     """Return the lines of ``command`` and its scripts. Missing and binary files are left out."""
-    texts = " ".join(command).split("\n")
-    scripts = Scripts([ScriptLine("the command", text) for text in texts])
+    scripts = Scripts(command_lines(command))
+    texts = [line.text for line in scripts.lines]
     program = shutil.which(command[0], path=search_path) or command[0]
     # An argument may be a path with spaces, which the search for words would split.
     waiting = deque((Path("/", word), False) for word in (program, *command[1:]))

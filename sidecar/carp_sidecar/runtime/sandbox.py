@@ -74,6 +74,7 @@ LIFT_SANDBOX = (
     "  systemctl daemon-reload && systemctl try-restart carp-sidecar",
 )
 """The commands that give scripts all rights of root, indented for a message."""
+USER_DROP_IN = "/usr/share/kubecarp/check-user.conf"
 SWITCHING_CAPABILITIES = {"cap_kill": 5, "cap_setgid": 6, "cap_setuid": 7}
 """The capabilities that start and kill a program of another user, with their numbers."""
 
@@ -81,8 +82,7 @@ SWITCHING_CAPABILITIES = {"cap_kill": 5, "cap_setgid": 6, "cap_setuid": 7}
 def cannot_switch_to(user: str) -> str:
     """Return the message for a service that lacks the rights to run a check as ``user``."""
     return (
-        f"the service may not run programs as {user}; "
-        "install /usr/share/kubecarp/check-user.conf as its first lines say"
+        f"the service may not run programs as {user}; install {USER_DROP_IN} as its first lines say"
     )
 
 

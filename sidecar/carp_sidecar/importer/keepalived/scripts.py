@@ -7,10 +7,11 @@ sidecar runs in a systemd sandbox, so this module also warns about commands that
 import posixpath
 import re
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from carp_sidecar.importer.keepalived import values
+from carp_sidecar.check.script_files import ScriptLine, without_messages
+from carp_sidecar.importer.keepalived import patroni, values
 from carp_sidecar.importer.keepalived.lookups import lookup
 from carp_sidecar.importer.keepalived.report import Report
 from carp_sidecar.importer.keepalived.statements import Statement
@@ -36,6 +37,10 @@ _QUOTED = re.compile(r"""'[^']*'|"[^"]*\"""")
 _SHELL_SYNTAX = re.compile(r"[|;<>`]|&&|&$|\$[({A-Za-z]|^\w+=")
 _SIGNAL = re.compile(r"(?<![\w-])(?:kill|killall|pkill)(?![\w.-])")
 _SWITCHES_USER = re.compile(r"(?<![\w.-])(?:su|sudo|runuser) ")
+_CANNOT_SWITCH = "Under systemd, su, sudo and runuser fail. "
+_INSTEAD_IN_CHECK = "Run the program directly, and name its user in exec.user of the check"
+_INSTEAD_IN_HOOK = "Run the program directly, or start a unit that has User= with systemctl"
+_USER_NAME = re.compile(r"\w[\w.@-]{0,30}\$?", re.ASCII)
 _SIGNAL_0_BY_NAME = re.compile(r"(killall|pkill) -0 (\w[\w.-]*)")
 _SIGNAL_0_BY_PID_FILE = re.compile(
     r"(?<!\S)(?:/usr)?(?:/bin/)?kill +-0 +(`cat [\w./-]+`|\$\(cat [\w./-]+\))"
@@ -73,7 +78,7 @@ def command(statement: Statement, report: Report) -> list[str]:
         )
     elif set(rest) - {"root"}:
         warn(
-            "The words after the command name a user, but the sidecar runs scripts as root. "
+            "The words after the command name a user, but the sidecar runs the hook as root. "
             "Arguments belong inside the quotes"
         )
     if "\\" in statement.text:
@@ -98,11 +103,9 @@ def command(statement: Statement, report: Report) -> list[str]:
             "Under systemd, the sidecar cannot signal the processes of other users. "
             "Use pgrep or systemctl"
         )
-    if _SWITCHES_USER.search(" ".join(words)):
-        warn(
-            "Under systemd, the sidecar cannot switch users, so su, sudo and runuser fail. "
-            "Run the program directly, or start a unit that has User= with systemctl"
-        )
+    is_check = statement.keyword == "script"
+    if _SWITCHES_USER.search(" ".join(split_user(words)[1] if is_check else words)):
+        warn(_CANNOT_SWITCH + (_INSTEAD_IN_CHECK if is_check else _INSTEAD_IN_HOOK))
     if hidden := _hidden_folder(words):
         warn(
             f"Under systemd, the sidecar does not see {hidden}. "
@@ -117,13 +120,31 @@ def _hidden_folder(words: Sequence[str]) -> str | None:
     return next(filter(None, folders), None)
 
 
-def check_user(name: str) -> None:
-    """Raise ValueError unless the script's user is root, because kubecarp cannot switch users."""
-    if name != "root":
-        raise ValueError(
-            f"The sidecar runs scripts as root with few capabilities, not as {name}. "
-            "Let only root change them"
-        )
+def switching_notes(lines: Sequence[ScriptLine], *, is_check: bool) -> Iterator[str]:
+    """Yield a message for each of these lines that changes the user."""
+    remedy = _INSTEAD_IN_CHECK if is_check else _INSTEAD_IN_HOOK
+    for place, text in lines:
+        if _SWITCHES_USER.search(without_messages(text)):
+            yield f"{place} changes the user. {_CANNOT_SWITCH}{remedy}"
+
+
+def split_user(words: list[str]) -> tuple[str, list[str]]:
+    """Split ``sudo -u USER COMMAND`` into the user and the command. Other commands have no user."""
+    match [posixpath.basename(words[0]), *words[1:]]:
+        case (
+            ["sudo", "-u", user, program, *arguments]
+            | ["sudo", "-n", "-u", user, program, *arguments]
+            | ["runuser", "-u", user, "--", program, *arguments]
+        ) if _USER_NAME.fullmatch(user) and re.fullmatch(r"[\w/][^=]*", program):
+            return user, [program, *arguments]
+    return "", words
+
+
+def user_name(statement: Statement) -> str:
+    """Return the user in ``user NAME [GROUP]`` or ``script_user``. Raises ValueError."""
+    if not _USER_NAME.fullmatch(statement.value):
+        raise ValueError("It names no valid user, so scripts run as root")
+    return statement.value
 
 
 def action(words: list[str]) -> dict[str, Any]:
@@ -131,11 +152,13 @@ def action(words: list[str]) -> dict[str, Any]:
 
     Raises ValueError.
 
-    Common tests of a TCP port, a DNS server or with ping become built-in checks, which start no
-    process.
+    Common tests of a TCP port, a DNS server, Patroni or with ping become built-in checks, which
+    start no process.
     """
     if translated := lookup(words):
         return {"dns": translated.dns}
+    if request := patroni.request(words):
+        return {"http_get": request.http_get}
     program = words[0] if words[0].startswith("<") else posixpath.basename(words[0])
     text = " ".join([program, *words[1:]])
     if match := _TCP.fullmatch(text):

@@ -14,6 +14,11 @@ small demotion alone is only a preference, which maintenance outweighs. Users of
 small weights for checks that are vital, so the heaviest check is also marked as ``critical``. A
 lighter one may well be a preference, and ``carp-sidecar check`` asks the user about it. No check is
 marked if a notify script may start the service, because it then fails on every healthy backup.
+
+A check with a ``role`` takes the host out of the election while it fails. Only a script without a
+weight did that in keepalived, so only such a script gets a role. With a weight, some host always
+had the address, and a notify script may have promoted its server afterwards. There the user
+decides.
 """
 
 from carp_protocol.fitness import FAILING_DEMOTION
@@ -49,6 +54,7 @@ def apply_tracks(
     # A track without a weight is the heaviest, but one of an interface says nothing of the service.
     of_service = (track for track in tracks if track.weight or "link" not in track.check)
     heaviest = max((abs(track.weight) or FAILING_DEMOTION for track in of_service), default=0)
+    roles = {track.guess.role for track in tracks if not track.weight} - {None}
     for track in tracks:
         priority_loss = abs(track.weight)
         is_shared = track in shared
@@ -63,7 +69,37 @@ def apply_tracks(
             if 0 < priority_loss == heaviest < FAILING_DEMOTION and not starts_service:
                 check["critical"] = True
                 instance.report.critical_checks[track.check["name"]] = None
+            # A group that tests two roles would be refused.
+            if track.guess.role and not priority_loss and len(roles) == 1:
+                check["role"] = track.guess.role.value
+                instance.report.roles[track.check["name"]] = track.guess.role.value
+            elif track.guess.is_suspected:
+                question = _role_question(track, starts_service=starts_service)
+                instance.report.leave(track.line, track.keyword, question)
             instance.health_checks.append(check)
+
+
+def _role_question(track: Track, *, starts_service: bool) -> str:
+    """Return what the user has to decide about a check that may test a role."""
+    name, role = track.check["name"], track.guess.role
+    setting = f'role = "{role.value}"' if role else 'role = "Primary" or "Replica"'
+    finding = (
+        f"{name} passes only on a {role.value.lower()}, so"
+        if role
+        else f"Does {name} pass only in one role, such as on the primary of a database? If so,"
+    )
+    problem = f"{finding} `status --check` fails on a healthy pair"
+    if not track.weight:
+        return f"{problem} until you add {setting} to the check"
+    change = f"replace the check's demotion and critical with {setting}"
+    if starts_service:
+        return (
+            f"{problem}. If a notify script promotes the server, give the check no role, because "
+            f"a backup could then never take over. Otherwise {change}"
+        )
+    return (
+        f"{problem}. To cure that, {change}. No host has the address then while none has the role"
+    )
 
 
 def _is_effective(instance: Instance, track: Track, *, allows_weights: bool) -> bool:

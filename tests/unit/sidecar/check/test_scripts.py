@@ -232,7 +232,7 @@ def test_check_names_a_user_who_is_unknown_or_needs_the_drop_in(tmp_path, check,
 )
 def test_import_and_check_name_a_line_that_mounts_a_disk(script, imported, check, text, program):
     path = script(text)
-    code, said = imported(f"{INSTANCE}notify_master {path}\n}}")
-    assert code == bool(program)
+    _, said = imported(f"{INSTANCE}notify_master {path}\n}}")
+    assert (f"old:5: notify_master: {path}:2 runs" in said) == bool(program)
     for output in said, check("true", more=f'hook = ["{path}"]')[1]:
         assert (f"{path}:2 runs {program}" in output) == bool(program)
