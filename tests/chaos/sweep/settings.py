@@ -47,6 +47,7 @@ IRRELEVANT = {
     "health_checks.dns": _ONLY_RESULT,
     "health_checks.at_virtual_ip": "Only the status reads its result.",
     "udp_reply_ports": "It changes only UDP, which no client of the sweep uses.",
+    "health_checks.role": "Clients of the sweep need a backup that serves. `virtual/test_roles.py` has its faults.",
     "health_checks.link": _ONLY_RESULT,
     "health_checks.ping": _ONLY_RESULT,
     "health_checks.restart_grace": _ONLY_RESULT,

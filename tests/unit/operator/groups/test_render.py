@@ -23,9 +23,9 @@ from carp_operator.groups.plan.entries import (
 from carp_operator.groups.world import KeyRing, PlannedMember, Refusal
 from carp_protocol.settings.config import GroupConfig
 from carp_protocol.settings.key_case import snake
-from carp_protocol.settings.reader import read_document
 from lab.fakes.admission import admit
 from lab.fakes.pieces import group, interface, node
+from lab.fakes.world import read_as_sidecar
 
 ENTRY = node_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["groups"][
     "items"
@@ -114,7 +114,7 @@ def as_read(entry: dict[str, Any], mode: str) -> GroupConfig:
     document["authentication"] = told | (
         {"dialect": entry["authentication"]["dialect"]} if "dialect" in entry["authentication"] else {}
     )
-    return read_document({"group": [document]}, load_key=lambda _path: b"").groups[0]
+    return read_as_sidecar({"group": [document]}).groups[0]
 
 
 @pytest.mark.parametrize("title", GROUPS)
