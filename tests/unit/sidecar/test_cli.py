@@ -366,7 +366,7 @@ def test_check_shows_what_would_run(config, capsys):
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].startswith("GROUP")
     columns = lines[1].split()
-    assert columns[:7] == ["intranet", "1", "lo", "172.27.27.13", "255", "Strict", "200ms"]
+    assert columns[:7] == ["intranet", "1", "lo", "172.27.27.13", "255", "Strict", "1s"]
     assert columns[7:] == ["auto", "Multicast", "-", "-"]
     assert main(["check", str(config), "-o", "json"]) == 0
     assert [line.partition(":")[0] for line in lines[2:]] == ["Side effect"]
