@@ -47,6 +47,7 @@ def group_status(name: str = "intranet", **fields: Any) -> dict[str, Any]:
         "flapping_s": 0,
         "fitness": "able",
         "detection": "",
+        "failover_s": 0.2,
         "parked": False,
         "demotion": {"total": 0, "excluded": False, "reasons": []},
         "addresses": [{"address": "172.27.27.13", "held": False}],

@@ -23,7 +23,7 @@ def has_client_list():
 
 def shown(host):
     """The column SUCCESSOR, and whether `status --check` fails."""
-    return status_table(host.status())[1].split()[-1], has_fault(host.status())
+    return status_table(host.status())[1].split()[-2], has_fault(host.status())
 
 
 def reasons(host):
@@ -94,7 +94,7 @@ def test_a_replica_that_is_out_of_the_election_is_no_fault(world):
     a, b = world.start_group(2, health_checks=[CHECK | {"name": "primary", "demotion": "Exclude"}], **GATEWAY)
     b.service().exit_code = 1
     world.run(20)
-    assert shown(a) == shown(b) == ("unknown", False)
+    assert (shown(a), shown(b)) == ((b.address, False), ("unknown", False))
 
 
 @pytest.mark.slow

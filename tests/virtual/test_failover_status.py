@@ -19,7 +19,7 @@ def has_client_list():
 
 def shown(host):
     """The column SUCCESSOR, and whether `status --check` fails."""
-    return status_table(host.status())[1].split()[-1], has_fault(host.status())
+    return status_table(host.status())[1].split()[-2], has_fault(host.status())
 
 
 def text(host):
@@ -133,7 +133,7 @@ def test_the_replica_of_a_database_is_no_fault_but_a_missing_primary_is(world):
     a, b = world.start_group(2, health_checks=[CHECK | {"name": "primary", "demotion": "Exclude"}])
     b.service().exit_code = 1
     world.run(15)
-    assert shown(a) == shown(b) == ("unknown", False)
+    assert (shown(a), shown(b)) == ((b.address, False), ("unknown", False))
     a.service().exit_code = 1
     world.run(15)
     assert shown(a) == shown(b) == ("unknown", True)

@@ -46,8 +46,10 @@ def test_an_old_key_works_and_is_reported(old, value, new, word):
     assert config == read(**{new: word})
     assert list(map(str, config.notices)) == [f'group[0].{old}: is an old spelling; write {new} = "{word}"']
     assert config.groups[0].written == {*WEB, new}
-    of_agent = read_agent_document({"group": [WEB | {old: value}]}, load_key=bytes)
-    assert (of_agent.config, of_agent.problems) == (config, ())
+    with_old, with_new = (
+        read_agent_document({"group": [WEB | setting]}, load_key=bytes) for setting in ({old: value}, {new: word})
+    )
+    assert (with_old.config, with_old.problems) == (with_new.config, ())
 
 
 def test_the_new_key_counts_if_both_are_written():

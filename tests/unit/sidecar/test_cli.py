@@ -96,6 +96,7 @@ def test_status_prints_the_table_of_groups(served: Served, run: Run) -> None:
         "HEALTH",
         "NOTE",
         "SUCCESSOR",
+        "FAILOVER",
     ]
     assert out.splitlines()[1].startswith("intranet")
     assert "\x1b" not in out

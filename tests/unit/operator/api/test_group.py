@@ -25,6 +25,7 @@ from carp_protocol.settings.config import (
     Mode,
     PeerMode,
     Preemption,
+    Role,
     TcpSocket,
 )
 from lab.fakes.pieces import group
@@ -95,10 +96,13 @@ def test_every_field_is_read() -> None:
 
 
 CHECKS: list[tuple[dict[str, Any], HealthCheck]] = [
-    ({"tcpSocket": {"port": 80}}, HealthCheck(name="web", action=TcpSocket(port=80))),
-    ({"tcpSocket": {"port": 80, "host": "::1"}}, HealthCheck(name="web", action=TcpSocket(port=80, host="::1"))),
+    ({"tcpSocket": {"port": 80}}, HealthCheck(name="web", action=TcpSocket(port=80), period_s=1.0)),
+    (
+        {"tcpSocket": {"port": 80, "host": "::1"}},
+        HealthCheck(name="web", action=TcpSocket(port=80, host="::1"), period_s=1.0),
+    ),
     ({"exec": {"command": ["/bin/true", "-v"]}}, HealthCheck(name="web", action=Exec(command=("/bin/true", "-v")))),
-    ({"httpGet": {"port": 80}}, HealthCheck(name="web", action=HttpGet(port=80))),
+    ({"httpGet": {"port": 80}}, HealthCheck(name="web", action=HttpGet(port=80), period_s=1.0)),
     (
         {
             "httpGet": {
@@ -109,7 +113,11 @@ CHECKS: list[tuple[dict[str, Any], HealthCheck]] = [
                 "httpHeaders": [{"name": "A", "value": "b"}],
             }
         },
-        HealthCheck(name="web", action=HttpGet(port=8443, host="h", path="/x", scheme="HTTPS", headers=(("A", "b"),))),
+        HealthCheck(
+            name="web",
+            action=HttpGet(port=8443, host="h", path="/x", scheme="HTTPS", headers=(("A", "b"),)),
+            period_s=1.0,
+        ),
     ),
     (
         {
@@ -135,7 +143,11 @@ CHECKS: list[tuple[dict[str, Any], HealthCheck]] = [
     ({"link": {"interface": "eth1"}}, HealthCheck(name="web", action=LinkUp(interface="eth1"), failure_threshold=1)),
     (
         {"tcpSocket": {"port": 80}, "onFailure": "Exclude"},
-        HealthCheck(name="web", action=TcpSocket(port=80), demotion=None),
+        HealthCheck(name="web", action=TcpSocket(port=80), period_s=1.0, demotion=None),
+    ),
+    (
+        {"tcpSocket": {"port": 80}, "role": "Replica"},
+        HealthCheck(name="web", action=TcpSocket(port=80), period_s=1.0, demotion=None, role=Role.REPLICA),
     ),
 ]
 

@@ -23,7 +23,7 @@ DOCUMENT = Path(__file__).resolve().parents[4] / "docs/reference/metrics.md"
 def full_status() -> dict[str, object]:
     """A status in which every metric has a sample."""
     checks = [
-        {"name": "web", "passing": True, "message": "", "consecutive": 1},
+        {"name": "web", "passing": True, "message": "", "consecutive": 1, "role": "Primary", "standby": False},
         {"name": "dns", "passing": None, "message": "", "consecutive": 0},
     ]
     master = group_status(

@@ -1,6 +1,5 @@
 """When a master polls, and what it concludes from the answers. tests/virtual/test_backup_poll.py has whole daemons."""
 
-from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -135,9 +134,3 @@ def test_a_backup_without_an_address_of_its_own_is_named_by_its_id():
     backup.poll.receive(master.outbox.pop(), "0.0.0.0")
     master.poll.receive(backup.outbox.pop(), "0.0.0.0")
     assert master.failover() == ("0000000000000002", [])
-
-
-def test_a_database_whose_replicas_do_not_answer_may_still_have_a_backup():
-    (master,) = settled(0)
-    master.config = replace(master.config, health_checks=(SimpleNamespace(name="primary"),))
-    assert polled_status(master.config, master.poll, master.now()) == {"known": False, "successor": None, "faults": []}
