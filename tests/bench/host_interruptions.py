@@ -54,8 +54,8 @@ def _apart(*events):
 
 SETUPS = {
     "many addresses": (variants, _apart(DEATH, *FAULTS)),
-    "no hook": (pair_setups.plain, _apart(DEATH, "pause 1 s", *_FLAPS)),
-    "DeadTime": (pair_setups.dead_time, [[DEATH], [*_STALLS]]),
+    "Probe": (pair_setups.interchangeable, _apart(DEATH, "pause 1 s", *_FLAPS)),
+    "default": (pair_setups.default, [[DEATH], [*_STALLS]]),
     "hook": (pair_setups.hooked, [[DEATH], [*_STALLS, _CABLE], *_apart(*_FLAPS)]),
     "imported": (pair_setups.imported, [[DEATH], [*_STALLS, _CABLE]]),
     **{f"gateway, {name}": (setup, [["pause 1 s"]]) for name, setup in GATEWAYS.items()},

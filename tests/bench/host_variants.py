@@ -10,6 +10,7 @@ from lab.hosts.sidecar import Sidecar, hand_over, wait_single_master
 from lab.traffic.answering import serve
 from lab.traffic.mixed_clients import LOW_RATES
 
+_PROBE = {"detection": "Probe"}
 _MACS = {"virtual MAC": "Virtual", "MAC of the interface": "Interface"}
 
 
@@ -23,7 +24,7 @@ def _start_kubecarp(lab, program, hosts, resets_at_once):
     variants = [*product(settings.items(), (0, 1)), *[(("reset_after 0s", {"reset_after": "0s"}), 0)] * resets_at_once]
     names, groups, masters = {}, [], {}
     for ((name, fields), master), number in zip(variants, count(VHID, 2)):
-        groups.append({"name": f"group-{number}", "vhid": number, "addresses": _addresses(number)} | fields)
+        groups.append({"name": f"group-{number}", "vhid": number, "addresses": _addresses(number)} | _PROBE | fields)
         masters[f"group-{number}"] = master
         names |= dict.fromkeys(_addresses(number), name)
     sidecars = [program.launch(Sidecar(lab, host, groups)) for host in hosts]

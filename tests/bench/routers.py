@@ -137,7 +137,7 @@ def idle():
             groups = [{"name": f"net{n}", "vhid": n, "addresses": [f"10.77.0.{99 + n}"]} | fields for n in range(1, 11)]
             for release, sources in releases.items():
                 lab = stack.enter_context(Lab.simple(2))
-                pids = KubecarpPair(sources).start(lab, groups, "", can_hand_over=False)
+                pids = KubecarpPair(sources, detection="Probe").start(lab, groups, "", can_hand_over=False)
                 daemons |= {(title, role, release): pids[name] for name, role in (("a", "master"), ("b", "backup"))}
         time.sleep(20)
         before = {key: used_s(pids) for key, pids in daemons.items()}

@@ -19,7 +19,7 @@ ABOUT = """\
 
 We caused random faults on hosts that share addresses, and checked which hosts answer for them. In {minutes:.0f}
 minutes with {faults} faults, the checker found **{wrong} violations** of the limits in `tests/chaos/bounds.py`
-and the rules in `tests/chaos/connections`.
+and the rules in `tests/chaos/connections` and `tests/chaos/writes`.
 """
 METHOD = """\
 ## How to read the tables
@@ -87,6 +87,11 @@ def failures(rounds: Sequence[Mapping[str, Any]], ends: Sequence[str]) -> list[s
         for text in (*one["violations"], *one["errors"])
     ]
     return [*told, *ends]
+
+
+def part_of(result: Mapping[str, Any]) -> str:
+    """Return the part of the run to which the result of a round belongs."""
+    return result.get("part") or ("connections" if "setup" in result else "addresses")
 
 
 def ineffective(rounds: Sequence[Mapping[str, Any]]) -> list[str]:
@@ -163,8 +168,19 @@ def _losses(rounds: Sequence[Mapping[str, Any]]) -> list[str]:
     return lines
 
 
+def _writes(rounds: Sequence[Mapping[str, Any]]) -> list[str]:
+    lines = ["", "## Writes", "", "A write is a stray if a host has confirmed it while it was not the master.", ""]
+    lines += ["| round | setup | faults | confirmed | strays | keepalived: confirmed | keepalived: strays |"]
+    lines += ["|---" * 7 + "|"]
+    for one in rounds:
+        faults = ", ".join(f"`{fault}` of the {victim}, {lasts_s:g} s" for fault, victim, lasts_s in one["faults"])
+        cells = [one["round"], one["setup"], faults, *one.get("writes", "----")]
+        lines.append("| " + " | ".join(map(str, cells)) + " |")
+    return lines
+
+
 def _markdown(data: Mapping[str, Any]) -> str:
-    rounds = [one for one in data["rounds"] if "setup" not in one]
+    rounds = [one for one in data["rounds"] if part_of(one) == "addresses"]
     wrong = failures(data["rounds"], data["ends"])
     done = Counter(fault[0] for one in rounds for fault in one["faults"])
     scenes = {one["scene"] for one in rounds}
@@ -196,7 +212,8 @@ def _markdown(data: Mapping[str, Any]) -> str:
         some = [one for one in rounds if word in {fault[0] for fault in one["faults"]}]
         effective = sum(one["effective"].count(word) for one in some)
         lines.append(f"| `{word}` | {times} | {effective} | {_worst(some, 'two')} | {_worst(some, 'nobody')} |")
-    lines += _connections([one for one in data["rounds"] if "setup" in one])
+    lines += _connections([one for one in data["rounds"] if part_of(one) == "connections"])
+    lines += _writes([one for one in data["rounds"] if part_of(one) == "writes"])
     lines += ["", "## Violations", "", *([f"- {one}" for one in wrong] or ["None."])]
     lines += ["", METHOD.format(seed=data["seed"], rounds=len(rounds), scenes=len(scenes))]
     lines += ["## Machine", "", *(f"- {name}: {value}" for name, value in data["machine"].items())]

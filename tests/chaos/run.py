@@ -1,6 +1,6 @@
 """Causes random faults on hosts that share addresses, and checks addresses and connections.
 
-Each host is a network namespace. A run has two parts, which share its time.
+Each host is a network namespace. A run has three parts, which share its time.
 
 In the part "addresses", a checker asks for each address every 5 ms, by ARP
 or neighbor discovery. A round has one to three faults, which may overlap. After six
@@ -30,6 +30,10 @@ Such a round is played again without the setting, and must not have more failed 
 rules.py and elections.py in tests/chaos/connections have the rules. Time limits grow by the
 time for which the programs had to wait for a processor.
 
+In the part "writes", an application writes to a pair with the default settings, and to a pair
+with keepalived in the same seconds. Both count the writes that a host has confirmed while it
+was not the master. The run fails if kubecarp has more of them.
+
 The report is in build/chaos, with a diagram of each round. A round with a violation
 also leaves its timeline, its packets and the logs there.
 
@@ -58,14 +62,16 @@ from chaos.connections import plan as connections
 from chaos.connections.compare import play_all
 from chaos.plan import FAULTS, ROUNDS_OF_A_SCENE, Options, make_round, make_scenery
 from chaos.scene import Scene
-from chaos.sweep.cells import FAULTS_OF_SPREAD, OLD_MEMBERS, TRAITS, all_cells, spread_cells
+from chaos.sweep.cells import FAULTS_OF_SPREAD, OLD_MEMBERS, TRAITS, all_cells, spread_cells, write_cells
 from chaos.sweep.run import sweep
+from chaos.writes import plan as writes
+from chaos.writes.compare import play_both
 from lab.hosts.namespace import LabError, become_root
 from lab.hosts.sidecar import SOURCES
 from lab.released import LAST_RELEASE, unpack
 
 OUTPUT = Path("build/chaos")
-PARTS = {"addresses": FAULTS, "connections": connections.FAULTS}
+PARTS = {"addresses": FAULTS, "connections": connections.FAULTS, "writes": writes.FAULTS}
 
 
 def main() -> int:
@@ -88,6 +94,8 @@ def main() -> int:
         with Bar(asked.minutes * 60) as bar:
             if "connections" in asked.parts:
                 _play_connections(asked, for_s, rounds, bar)
+            if "writes" in asked.parts:
+                _play_writes(asked, for_s, rounds, bar)
             if "addresses" in asked.parts:
                 play(
                     _options(asked, "addresses"), for_s, asked.output, (rounds, ends), bar.show, bar.advance, asked.only
@@ -105,8 +113,7 @@ def main() -> int:
         print(message)
     for one in rounds:
         if one["violations"] or one["errors"]:
-            part = "connections" if "setup" in one else "addresses"
-            again = f"--parts {part} --replay {asked.seed}:{one['round']}{_settings(asked)}"
+            again = f"--parts {report.part_of(one)} --replay {asked.seed}:{one['round']}{_settings(asked)}"
             print(f"again, this round alone: make chaos ARGS='{again}'")
     print(f"{len(rounds)} rounds, {len(wrong)} violations; {asked.output}/chaos.md")
     return code or (1 if wrong else 0)
@@ -128,7 +135,9 @@ def _arguments() -> argparse.Namespace:
     seed, _, only = (asked.replay or str(asked.seed)).partition(":")
     asked.seed = int(seed)
     asked.only = int(only) if only else None
-    possible = ["connections"] if asked.release or asked.compare or asked.mixed else PARTS
+    possible = ["connections", "writes"] if asked.release else PARTS
+    if asked.compare or asked.mixed:
+        possible = ["connections"]
     asked.parts = [part for part in asked.parts.split(",") if part in possible and _options(asked, part).words]
     if not asked.parts:
         parser.error("no part fits --parts, --faults and the commits together; leave one of them out")
@@ -141,7 +150,7 @@ def _sweep_arguments(parser: argparse.ArgumentParser, asked: argparse.Namespace)
         if getattr(asked, option) != parser.get_default(option):
             parser.error(f"--{option} does not apply to --sweep; select with --cells")
     patterns = asked.cells or ["*"]
-    cells = all_cells() + spread_cells()
+    cells = all_cells() + spread_cells() + write_cells()
     asked.cells = [cell for cell in cells if any(fnmatch.fnmatch(cell.name, f"*{one}*") for one in patterns)]
     if not asked.cells:
         parser.error(f"--cells selects nothing; the name of a cell looks like {cells[-1].name}")
@@ -192,6 +201,21 @@ def _play_connections(asked: argparse.Namespace, for_s: float, rounds: list[dict
                 bar.advance(time.monotonic() - began_s)
 
 
+def _play_writes(asked: argparse.Namespace, for_s: float, rounds: list[dict[str, Any]], bar: Bar) -> None:
+    """Like ``play``, for the part "writes"."""
+    ends_s = time.monotonic() + for_s
+    with tempfile.TemporaryDirectory(prefix="kubecarp-chaos-") as folder:
+        sources = unpack(asked.release, Path(folder)) / "sidecar" if asked.release else SOURCES
+        for number in itertools.count() if asked.only is None else [asked.only]:
+            began_s = time.monotonic()
+            setup, steps = writes.make_round(asked.seed, number, _options(asked, "writes").words)
+            bar.show(f"round {number}, writes to a {setup}: {', '.join(step.fault for step in steps)}")
+            rounds.append(play_both(number, setup, steps, sources))
+            bar.advance(time.monotonic() - began_s)
+            if time.monotonic() >= ends_s:
+                return
+
+
 def play(
     options: Options,
     for_s: float,
@@ -238,6 +262,7 @@ def _parser() -> argparse.ArgumentParser:
     for title, words in (
         ("further faults", connections.FAULTS_OF_SWEEP | FAULTS_OF_SPREAD),
         ("traits", TRAITS | mixed),
+        ("setups with writes", writes.SETUPS),
     ):
         faults += f"\n{title} of the sweep:\n" + "".join(f"  {word:15}{text}\n" for word, text in words.items())
     parser = argparse.ArgumentParser(
@@ -253,7 +278,9 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--parts", default=",".join(PARTS), help="default: %(default)s")
     parser.add_argument("--setups", default=",".join(connections.SETUPS), help="of connections; default: %(default)s")
     parser.add_argument(
-        "--release", metavar="COMMIT", help="check connections with the programs of this commit (0.11.0 or later)"
+        "--release",
+        metavar="COMMIT",
+        help="check connections and writes with the programs of this commit (0.11.0 or later)",
     )
     parser.add_argument(
         "--compare",

@@ -16,11 +16,12 @@ RELEASES = (
     "a372eb57",
     "0dd80701",
     "8b754a6d",
+    "bd96ea0d",
 )
 """The commits that count as released, the oldest first. What any of them has stored must still open."""
 LAST_RELEASE = RELEASES[-1]
 """The only release that runs beside the checkout, in a rolling upgrade and its rollback."""
-LAST_VERSION = "0.11.0"
+LAST_VERSION = "0.12.0"
 """The version of that release."""
 
 

@@ -15,7 +15,7 @@ from lab.hosts import pair_events, short_faults
 from lab.hosts.network import Lab
 from lab.hosts.pair_gateways import GATEWAYS
 from lab.hosts.pair_programs import KeepalivedPair, KubecarpPair
-from lab.hosts.pair_setups import database, dead_time, hooked, imported, plain
+from lab.hosts.pair_setups import database, default, hooked, imported, interchangeable
 from lab.hosts.sidecar import VIP4
 from lab.traffic import losses
 from lab.traffic.capture import ETH_P_ARP
@@ -56,8 +56,8 @@ def test_older_connections_through_a_gateway_survive_a_pause(lab, kind, fields):
 
 @pytest.mark.timing
 @pytest.mark.acceptance
-@pytest.mark.parametrize("setup", [dead_time, imported])
-def test_a_group_that_waits_for_the_dead_time_loses_no_connection_in_a_stall(lab, setup):
+@pytest.mark.parametrize("setup", [default, imported])
+def test_a_group_that_waits_loses_no_connection_in_a_stall(lab, setup):
     site = setup(lab, KubecarpPair())
     stalls = [(pair_events.pause, length_s) for length_s in (0.4, 1, 2)] + [(pair_events.hung_daemon, 2)]
     assert [lost(suffer(site, event, length_s=length_s)) for event, length_s in stalls] == [0] * len(stalls)
@@ -106,7 +106,7 @@ def test_a_master_whose_cable_is_pulled_stops_its_server_before_the_successor_st
 @pytest.mark.acceptance
 @pytest.mark.needs("keepalived")
 @pytest.mark.parametrize("period_s, count", [(2, 15), (8, 12)])
-@pytest.mark.parametrize("setup", [plain, hooked])
+@pytest.mark.parametrize("setup", [interchangeable, default, hooked])
 def test_a_flapping_carrier_costs_little_more_than_with_keepalived(lab, setup, period_s, count):
     flap = partial(suffer, event=pair_events.flapping_carrier, period_s=period_s)
     with Lab.simple(2) as other:
@@ -163,7 +163,7 @@ def test_a_new_master_that_loses_its_advert_cable_does_not_give_way_to_a_router_
 
     with ProxyArpRouter(lab["c"]) as router:
         # The setup ends with a handover to a.
-        site = plain(lab, KubecarpPair(interface="eth0", advert_interface="eth1", ignore_carrier=True))
+        site = interchangeable(lab, KubecarpPair(interface="eth0", advert_interface="eth1", ignore_carrier=True))
         with site.clients() as clients:
             time.sleep(3)
             counts = losses.interrupt(clients, lose_cable)[VIP4]

@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 from chaos.connections.plan import BLINK_S, FAULTS, FAULTS_OF_SWEEP, SETUPS, Step
 from chaos.sweep.settings import OWN_SETUPS, OWN_SETUPS_OF_CHECKS
+from chaos.writes import plan as writes
 
-LAYERS = ("virtual", "real", "spread")
+LAYERS = ("virtual", "real", "spread", "writes")
 FAULTS_OF_SPREAD = {
     "replaced-pod": "a node's pod is replaced while clients reuse their ports",
     "flush": "a node loses the rules of kube-proxy for a while",
@@ -138,9 +139,15 @@ def spread_cells():
     ]
 
 
+def write_cells():
+    """Return the cells whose servers store data. They are compared with keepalived, and not with a release."""
+    steps = [step for fault in writes.FAULTS for step in _variants(fault)]
+    return [Cell("writes", setup, frozenset(), step) for setup in writes.SETUPS for step in steps]
+
+
 def named(names):
     """Return the cells with these names."""
-    return [cell for cell in all_cells() + spread_cells() if cell.name in names]
+    return [cell for cell in all_cells() + spread_cells() + write_cells() if cell.name in names]
 
 
 def sample(seed):

@@ -2,7 +2,9 @@
 
 from typing import NamedTuple
 
-PLAYS = {"virtual": 3, "real": 5, "spread": 3}
+from chaos.writes.strays import NOISE
+
+PLAYS = {"virtual": 3, "real": 5, "spread": 3, "writes": 3}
 """A cell counts as worse if the same cost is higher in this many plays in a row. Real kernels have more races."""
 PHASES = (0.5, 0.15, 0.85, 0.3, 0.7)
 """For each play: the share of the advertisement interval that has passed when the fault begins."""
@@ -26,6 +28,8 @@ class Costs(NamedTuple):
     hook_calls: int = 0
     broken_flows: int = 0
     """The UDP flows that got an error, or were silent at the end."""
+    stray_writes: int = 0
+    """The writes that a host has confirmed while it was not the master."""
 
     def rounded(self):
         return Costs(*(round(value, 2) for value in self))
@@ -35,6 +39,7 @@ _NOISE = {
     "virtual": Costs(outage_s=0.075, lost_newer=1, hang_s=0.125, silent_hang_s=0.6, unfit_s=0.125),
     "real": Costs(outage_s=0.6, lost_newer=3, hang_s=1.0, silent_hang_s=1.0, unfit_s=1.0, broken_flows=1),
     "spread": Costs(outage_s=0.1),
+    "writes": Costs(stray_writes=NOISE),
 }
 """The differences that do not count. On the virtual clock, each is one step of the client or timer that ends it."""
 

@@ -59,6 +59,8 @@ def _written(traits, hook, checks):
         "mac_address": "Interface" if "interface-mac" in traits else "Virtual",
         "preemption": {"enabled": "preemption" in traits},
     }
+    if "hook" not in traits:  # The layer "writes" has the hosts that are not interchangeable.
+        common["detection"] = "Probe"
     if traits >= {"preemption", "delay"}:
         common["preemption"]["delay"] = f"{DELAY_S}s"
     inner = INNER | common | _own_settings(OWN_SETUPS, traits)

@@ -1,6 +1,6 @@
 """Plays every setup of plain hosts against every single fault, and reports where clients fare worse than before.
 
-Read ``cells.py`` first, and then ``costs.py``. ``virtual/``, ``real/`` and ``spread/`` play one cell in each layer.
+Read ``cells.py`` first, and then ``costs.py``. Each folder plays one cell in one layer.
 """
 
 import os
@@ -18,7 +18,7 @@ from chaos.sweep.version import Version
 
 REAL_JOBS_PER_PROCESSOR = 7
 """A cell on real kernels waits most of the time."""
-_CELLS_PER_WORKER = {"virtual": 120, "real": 1, "spread": 1}
+_CELLS_PER_WORKER = {"virtual": 120, "real": 1, "spread": 1, "writes": 1}
 _RETRIES = 2
 """Further passes, for plays that did not finish."""
 _STAGGER_S = 4.0
@@ -33,6 +33,7 @@ def sweep(cells, commit, compared, output, jobs=None):
         ours, *releases = (Version(one, Path(scratch), output / "sweep") for one in (commit, *compared))
         sides = dict.fromkeys(LAYERS, (ours, releases))
         sides["spread"] = ours.with_spread("on"), [ours.with_spread("off")]
+        sides["writes"] = ours, [ours.with_keepalived()]
         try:
             for layer in LAYERS:
                 decide([cell for cell in cells if cell.layer == layer], *sides[layer], jobs)

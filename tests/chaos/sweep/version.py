@@ -24,7 +24,8 @@ class Version:
     """
 
     def __init__(self, commit, scratch, results):
-        self._spread = "off"
+        self._variants = {"spread": "off", "writes": "kubecarp"}
+        """The first argument of the worker of a layer."""
         self.name = commit or "the checkout"
         if commit:
             self._tree = unpack(commit, scratch)
@@ -41,9 +42,17 @@ class Version:
     def with_spread(self, spread):
         """Return this version with spread "on" or "off". Its results depend on the code of the detour."""
         variant = copy.copy(self)
-        variant._spread = spread
+        variant._variants = {"spread": spread}
         variant.name = variant.release = f"spread {spread}"
         variant.store = Store(self.store.folder / f"{spread}-{digest(self._sources, ['carp_detour'])}")
+        return variant
+
+    def with_keepalived(self):
+        """Return a version that plays the cells of writes with keepalived."""
+        variant = copy.copy(self)
+        variant._variants = {"writes": "keepalived"}
+        variant.name = variant.release = "keepalived"
+        variant.store = Store(self.store.folder.with_name("keepalived"))
         return variant
 
     def play(self, cells):
@@ -56,8 +65,8 @@ class Version:
         arguments = [self.store.folder, *(cell.name for cell in cells)]
         if is_real:
             arguments.insert(0, self._sources)
-        if cells[0].layer == "spread":
-            arguments.insert(0, self._spread)
+        if variant := self._variants.get(cells[0].layer):
+            arguments.insert(0, variant)
         return subprocess.run(
             [sys.executable, "-m", f"chaos.sweep.{cells[0].layer}.worker", *arguments],
             env=os.environ | {"PYTHONPATH": os.pathsep.join(map(str, [*paths, _CHECKOUT / "tests"]))},

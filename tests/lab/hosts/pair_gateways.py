@@ -13,7 +13,8 @@ _INSIDE = "10.77.0.0/24"
 _OUTER_VIP = "10.78.0.100"
 _REMOTE = "10.78.0.200"
 _OUTER = {"name": "outer", "vhid": VHID + 1, "addresses": [_OUTER_VIP]}
-_GROUPS = [group | {"sync_group": "gateway"} for group in (WEB, _OUTER)]
+_PROBE = {"detection": "Probe"}
+_GROUPS = [group | _PROBE | {"sync_group": "gateway"} for group in (WEB, _OUTER)]
 _CONF = "vrrp_sync_group gateway {\n  group {\n    web\n    outer\n  }\n}\n" + instance() + instance(_OUTER, "eth1")
 
 
@@ -34,7 +35,7 @@ def masquerading(lab, program):
     """Each gateway has its own outer address, so the server resets what the successor translates."""
     remote = _wire(lab, leaving='type nat hook postrouting priority srcnat; oifname "eth1" masquerade')
     serve(lab, remote)
-    return Site(lab, program.start(lab, [WEB], instance()), lab.client, [_REMOTE])
+    return Site(lab, program.start(lab, [WEB | _PROBE], instance()), lab.client, [_REMOTE])
 
 
 def port_forwarding(lab, program):

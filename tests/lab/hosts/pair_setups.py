@@ -13,8 +13,6 @@ from lab.hosts.sidecar import VIP4
 from lab.traffic.answering import ServiceScript, serve, wait_listening
 from lab.traffic.mixed_clients import RATES, MixedClients
 
-DEAD_TIME = {"detection": "DeadTime", "advertisement_interval": "1s"}
-
 
 @dataclass
 class Site:
@@ -44,13 +42,13 @@ class Site:
         return MixedClients(self.client.namespace, self.addresses, self.rates, self.port)
 
 
-def plain(lab, program, **fields):
+def default(lab, program, **fields):
     serve(lab, lab["a"], lab["b"])
     return Site(lab, program.start(lab, [WEB | fields], instance()), lab.client)
 
 
-def dead_time(lab, program):
-    return plain(lab, program, **DEAD_TIME)
+def interchangeable(lab, program):
+    return default(lab, program, detection="Probe")
 
 
 def _notifying(script, *, repeats_master=False):
@@ -79,17 +77,25 @@ _TRACKED_PRIMARY = 'vrrp_script primary {{\n  script "{path}"\n  interval 1\n  f
 
 
 def database(lab, program):
-    """The address follows the primary, which is each host that ``promote`` has named."""
+    serve(lab, lab["a"], lab["b"])
+    return Site(lab, follow_primary(lab, program), lab.client)
+
+
+def follow_primary(lab, program):
+    """Start the program with an address that follows the primary, which is each host that ``promote`` has named."""
     is_primary = lab.directory / "is-primary"
-    is_primary.write_text(f"#!/bin/sh\ntest -e {lab.directory}/primary-$(uname -n)\n")
+    is_primary.write_text(f"#!/bin/sh\ntest -e {lab.directory}/primary-$(uname -n) || exit 100\n")
     is_primary.chmod(0o755)
     promote(lab, "a")
-    serve(lab, lab["a"], lab["b"])
     check = {"name": "primary", "exec": {"command": [str(is_primary)]}}
     check |= {"period": "1s", "failure_threshold": 2, "demotion": "Exclude"}
     conf = _TRACKED_PRIMARY.format(path=is_primary) + instance(options="track_script {\n    primary\n  }")
-    return Site(lab, program.start(lab, [WEB | {"health_checks": [check]}], conf, can_hand_over=False), lab.client)
+    return program.start(lab, [WEB | {"health_checks": [check]}], conf, can_hand_over=False)
 
 
-def promote(lab, name):
-    (lab.directory / f"primary-{name}").touch()
+def promote(lab, name, *, is_primary=True):
+    marker = lab.directory / f"primary-{name}"
+    if is_primary:
+        marker.touch()
+    else:
+        marker.unlink()
