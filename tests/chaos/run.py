@@ -280,7 +280,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--release",
         metavar="COMMIT",
-        help="check connections and writes with the programs of this commit (0.11.0 or later)",
+        help="check connections and writes with the programs of this commit (0.12.0 or later)",
     )
     parser.add_argument(
         "--compare",

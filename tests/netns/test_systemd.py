@@ -7,8 +7,11 @@ import pytest
 from lab.documentation import code_blocks
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
+from lab.hosts.pair_programs import WEB
 from lab.hosts.sidecar import VIP4, Sidecar, group
 from lab.hosts.systemd import NAME, Systemd
+from lab.traffic.answering import serve
+from lab.traffic.connections import NewConnections, OpenConnections
 from lab.traffic.prober import Prober
 
 pytestmark = pytest.mark.needs("netns", "machines", "/usr/lib/systemd/systemd")
@@ -118,3 +121,24 @@ def test_the_hook_of_the_manual_starts_and_stops_a_service(lab):
         wait_until(lambda: state() == "active", 30, "the master runs the service")
         systemd.run("systemctl", "stop", NAME)
         wait_until(lambda: state() == "inactive", 10, "the service has stopped")
+
+
+@pytest.mark.slow
+def test_a_restart_of_the_service_on_a_primary_interrupts_nothing_and_a_stop_gives_the_address_up(lab):
+    check = {"name": "leader", "exec": {"command": ["true"]}, "role": "Primary"}
+    one = Sidecar(lab, lab["a"], [WEB | {"health_checks": [check]}])
+    text = one.config_path.read_text().replace(str(one.key_file), "/etc/kubecarp/key")
+    one.config_path.write_text(text[text.index("[[group]]") :])
+    Sidecar(lab, lab["b"], [WEB | {"health_checks": [check | {"exec": {"command": ["sh", "-c", "exit 100"]}}]}]).start()
+    serve(lab, lab["a"])
+    with Systemd.with_sources(lab["a"], one.directory) as systemd, OpenConnections(lab.client.namespace) as older:
+        systemd.run("systemctl", "start", NAME)
+        wait_until(lambda: lab["a"].held_addresses(VIP4), 30, "it is master")
+        older.open(VIP4, 3)
+        with NewConnections(lab.client.namespace, VIP4) as newer:
+            systemd.run("systemctl", "restart", NAME)
+            wait_until(lambda: "MASTER" in systemd.run("sh", "-c", "carp-sidecar status || true"), 30, "it is back")
+        assert older.lost() == []
+        assert [call for call in newer.calls if not call.answered] == []
+        systemd.run("systemctl", "stop", NAME)
+        assert lab["a"].held_addresses() == []
