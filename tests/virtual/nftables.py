@@ -109,6 +109,10 @@ class Transactions(Tables):
         super().__init__(*arguments)
         self.remove = Nftables.remove
         self.find_old = lambda _: errno.ENOENT
+        # The simulated bridges have no ports, so their table is not simulated.
+        self.bridge.find = self.bridge.find_copy = lambda _: errno.ENOENT
+        self.bridge.find_genuine = lambda _: 0
+        self.bridge.build = lambda *_, **__: lambda _: 0
 
     def build(self, groups, masters):
         return partial(Nftables.build, groups=groups, masters=set(masters))

@@ -12,11 +12,12 @@ from carp_protocol.settings.config import GroupConfig, MacAddress
 
 
 def side_effects(
-    config: GroupConfig, interface: str, neighbors: Sequence[str] = ()
+    config: GroupConfig, interface: str, neighbors: Sequence[str] = (), bridge: str = ""
 ) -> Iterator[str]:
     """Yield a message for each side effect of a group on ``interface``.
 
-    ``neighbors`` are the other interfaces of the host that may be on the same segment.
+    ``neighbors`` are the other interfaces of the host that may be on the same segment. ``bridge``
+    is the Linux bridge through which the frames for the virtual MAC arrive, if there is one.
     """
     if config.has_virtual_mac:
         condition = (
@@ -35,6 +36,11 @@ def side_effects(
         yield (
             f"{condition}, client traffic arrives on a device carp*, "
             f"so firewall rules and servers that are bound to {interface} miss it"
+        )
+    if bridge:
+        yield (
+            f"because of the virtual MAC, an nftables table checks each frame on {bridge}, "
+            "so that the bridge does not copy the requests of clients to its other ports"
         )
     for name in neighbors:
         yield (

@@ -6,4 +6,6 @@ advert renews. Read ``rules.py`` first.
 
 The same tables have three more jobs. ``hold_rules.py`` suppresses TCP resets after a takeover,
 ``port_rules.py`` closes the host's ports at the virtual IPs, and ``reply_rules.py`` marks replies.
+
+A host with a virtual MAC on a bridge has one more table, which ``bridge_rules.py`` describes.
 """

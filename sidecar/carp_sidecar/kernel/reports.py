@@ -33,7 +33,11 @@ _IFLA_LINKINFO = 18
 _IFLA_IFALIAS = 20
 _IFLA_AF_SPEC = 26
 _IFLA_INFO_KIND = 1
+_IFLA_INFO_DATA = 2
 _IFLA_INFO_SLAVE_KIND = 4
+_IFLA_VLAN_ID = 1
+_IFLA_VLAN_PROTOCOL = 5
+_PROTOCOL_8021Q = b"\x81\x00"
 _IFLA_INET_CONF = 1
 _UPPER_DEVICE_KINDS = ("bridge", "bond", "team")
 
@@ -83,6 +87,7 @@ def link_of(message: bytes) -> Link | None:
         kind=_text(link_info.get(_IFLA_INFO_KIND, b"")),
         alias=_text(fields.get(_IFLA_IFALIAS, b"")),
         parent=_number(fields, _IFLA_LINK),
+        vlan=_vlan_id(link_info),
         port_of=master if kind_of_port in _UPPER_DEVICE_KINDS else None,
         is_switch_port=kind_of_port == "openvswitch",
         vrf=master if kind_of_port == "vrf" else None,
@@ -91,6 +96,14 @@ def link_of(message: bytes) -> Link | None:
         up=bool(flags & _IFF_UP),
         running=flags & _RUNNING == _RUNNING,
     )
+
+
+def _vlan_id(link_info: dict[int, bytes]) -> int:
+    if _text(link_info.get(_IFLA_INFO_KIND, b"")) != "vlan":
+        return 0
+    details = _nested(link_info, _IFLA_INFO_DATA)
+    is_8021q = details.get(_IFLA_VLAN_PROTOCOL) == _PROTOCOL_8021Q
+    return int(struct.unpack("=H", details[_IFLA_VLAN_ID])[0]) if is_8021q else 0
 
 
 def address_of(message: bytes) -> Address | None:
