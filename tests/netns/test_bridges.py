@@ -25,9 +25,7 @@ def site(lab):
     hosts = lab["a"], lab["b"]
     for host in hosts:
         bridges.add_bridge(host)
-        # Without br_netfilter, the firewall would see the packets only once, and pass them anyway.
-        if host.namespace.run("sh", "-c", "ls /proc/sys/net").count("bridge"):
-            bridges.drop_invalid(host)
+        bridges.drop_invalid(host)
     clients = [lab.client, add_guest(lab, lab["a"], 101), add_guest(lab, lab["b"], 102)]
     strangers = {"a": add_guest(lab, lab["a"], 111), "b": add_guest(lab, lab["b"], 112)}
 
@@ -51,7 +49,10 @@ def test_only_the_master_receives_the_requests_before_and_after_a_handover(lab, 
 
 @pytest.mark.acceptance
 @pytest.mark.parametrize("fault", [Sidecar.kill, Sidecar.kill_all, Sidecar.freeze], ids=lambda fault: fault.__name__)
-def test_the_guests_of_a_failed_master_reach_its_successor(lab, site, fault):
+@pytest.mark.parametrize("has_firewall", [True, False])
+def test_the_guests_of_a_failed_master_reach_its_successor(lab, site, fault, has_firewall):
+    if not has_firewall:
+        bridges.open_firewall(lab["a"])
     a, b = start_cluster(lab, **SETTINGS)
     site.assert_served_by("a")
     fault(a)
@@ -162,13 +163,46 @@ def test_only_a_virtual_mac_on_a_bridge_has_the_table(lab, site):
 
 @pytest.mark.acceptance
 @pytest.mark.usefixtures("real_root")
-def test_parked_addresses_stay_private_until_another_host_takes_them(lab, site):
+@pytest.mark.parametrize("has_firewall", [True, False])
+def test_parked_addresses_stay_private_until_another_host_takes_them(lab, site, has_firewall):
+    if not has_firewall:
+        bridges.open_firewall(lab["a"])
     a, b = (FedSidecar(lab, lab[name]).start() for name in "ab")
     assert a.agent("reload", document(group(**SETTINGS)))["ok"]
     a.wait_state("MASTER")
+    check = {"name": "server", "link": {"interface": "server"}, "demotion": 254}
+    assert b.agent("reload", document(group(**SETTINGS, health_checks=[check])))["ok"]
+    b.wait_for(lambda status: status["master"] and status["health_checks"][0]["passing"] is False, "cannot serve")
     (a.agent_folder / "departure").write_text("replaced\n")
     a.stop()
     site.assert_served_by("a")
-    assert b.agent("reload", document(group(**SETTINGS)))["ok"]
-    b.wait_state("MASTER", 90)
+    lab["b"].namespace.ip("link add server up type veth peer name peer", "link set peer up")
+    b.wait_state("MASTER", WAIT_S)
     site.assert_served_by("b")
+    assert VIP4 in lab["a"].held_addresses()
+
+
+@pytest.mark.acceptance
+def test_an_upgrade_host_by_host_and_a_rollback_after_a_crash(lab, site, tmp_path):
+    released = ["env", f"PYTHONPATH={unpack(LAST_RELEASE, tmp_path)}/sidecar"]
+    a, b = (Sidecar(lab, lab[name], [group(**SETTINGS)]) for name in "ab")
+    a.start(under=released).wait_state("MASTER")
+    b.start().wait_for(lambda status: status["master"], "hears the master")
+    a.stop()
+    b.wait_state("MASTER")
+    site.assert_served_by("b")
+    a.start().wait_for(lambda status: status["master"], "hears the master")
+    b.kill_all()
+    a.wait_state("MASTER")
+    # The old release does not know the table, which therefore stays and has to be right in both roles.
+    b.start(under=released).wait_for(lambda status: status["master"], "hears the master")
+    site.assert_served_by("a")
+    hand_over(a, b)
+    site.assert_served_by("b")
+
+
+@pytest.mark.acceptance
+def test_a_switch_that_reflects_frames(lab, site):
+    lab.reflect(lab["a"])
+    start_cluster(lab, **SETTINGS)
+    assert bridges.ask(lab.client) == "a"

@@ -15,19 +15,24 @@ killed or has parked its addresses, its guests could not reach the successor.
 So these rules do the learning that the bridge lacks. For each port and VLAN, they remember whether
 the last frame that left there from a virtual MAC came from this host:
 
-- A frame that this host sends adds the port to a set. The adverts, the announcements and the
-  replies to ARP all have the virtual MAC as their source.
-- A frame that the bridge forwards from another host removes the port from the set. The first
+- A frame that this host sends moves the port to the set ``here``. The adverts, the announcements
+  and the replies to ARP all have the virtual MAC as their source.
+- A frame that the bridge forwards from another host moves the port to ``elsewhere``. The first
   announcement of a successor does that for all ports but the one behind which the successor is.
 
-The set thus follows the same frames as every switch in the network, and no process takes part. A
+The sets thus follow the same frames as every switch in the network, and no process takes part. A
 takeover costs nothing, and the rules stay correct when the daemon hangs or is gone. Because the
 ports are learned, we need not know which ports the bridge has, or which of them carry a VLAN.
 
-If a frame for the virtual MAC arrives on a port in the set, it gets the MAC of the bridge as its
+If a frame for the virtual MAC arrives on a port in ``here``, it gets the MAC of the bridge as its
 destination. The bridge then delivers it to this host alone. Directly afterwards, the frame gets its
 real destination back, so the macvlan and all other rules see it unchanged. In between, the priority
 of the packet says which virtual MAC it had.
+
+A frame from a port in ``elsewhere`` is for another master. The fence lets it pass, and the copy for
+the macvlan is dropped. Otherwise a former master whose addresses are parked would answer it too.
+
+A frame from any other port takes its usual way, so empty sets never cause an outage.
 
 The comment above each rule is the line that ``nft list`` prints for it.
 """
@@ -45,6 +50,8 @@ from carp_sidecar.kernel.fenced_group import BridgedMac
 _AGEING_S = 300
 """How long a port stays in a set, as in a bridge. A master announces itself once a minute."""
 _MAX_ELEMENTS = 1 << 18
+_HERE = "here"
+_ELSEWHERE = "elsewhere"
 
 # linux/netfilter.h, linux/netfilter/nf_tables.h
 _FAMILY_BRIDGE = 7
@@ -60,6 +67,8 @@ _TAG_8021Q = b"\x81\x00"
 _TAG_8021AD = b"\x88\xa8"
 _VIRTUAL_MAC_PREFIX = bytes.fromhex("00005e0001")
 _NO_PRIORITY = bytes(4)
+PASSING = struct.pack("=I", priorities.BRIDGED_PRIORITIES)
+"""The priority of a frame that the bridge forwards to another master. No group has the VHID 0."""
 
 
 class BridgeTable:
@@ -88,30 +97,36 @@ class BridgeTable:
         vlans = sorted({0, *(mac.vlan for mac in macs)})
         messages = [table.create(), table.flush_rules()]
         messages += self._delivery(macs, by_name=by_name)
+        flags = nft.TIMEOUT | nft.DYNAMIC
         for vlan in vlans:
-            flags = nft.TIMEOUT | nft.DYNAMIC
-            messages.append(table.set(_ports(vlan), _KEY, flags=flags, size=_MAX_ELEMENTS))
-        learn = {vlan: ip.add_to_set(_ports(vlan), _AGEING_S) for vlan in vlans}
-        forget = {vlan: ip.delete_from_set(_ports(vlan)) for vlan in vlans}
-        deliver = {vlan: nft.lookup(_ports(vlan)) + nft.goto("deliver") for vlan in vlans}
-        # update @ports { oifname . ether saddr timeout 5m }
-        messages += self._hook("sent", nft.LOCAL_OUT, learn)
-        # delete @ports { oifname . ether saddr }
-        messages += self._hook("forwarded", nft.FORWARD, forget)
-        # iifname . ether daddr @ports goto deliver
-        messages += self._hook("received", nft.PRE_ROUTING, deliver)
+            for kind in _HERE, _ELSEWHERE:
+                messages.append(table.set(_set(kind, vlan), _KEY, flags=flags, size=_MAX_ELEMENTS))
+        # update @here { oifname . ether saddr timeout 5m } delete @elsewhere { ... }
+        actions = {vlan: _move(vlan, _ELSEWHERE, _HERE) for vlan in vlans}
+        messages += self._hook("sent", nft.LOCAL_OUT, priorities.BRIDGE_FIRST, actions)
+        # update @elsewhere { oifname . ether saddr timeout 5m } delete @here { ... }
+        actions = {vlan: _move(vlan, _HERE, _ELSEWHERE) for vlan in vlans}
+        messages += self._hook("forwarded", nft.FORWARD, priorities.BRIDGE_FIRST, actions)
+        # iifname . ether daddr @elsewhere goto pass
+        actions = {vlan: nft.lookup(_set(_ELSEWHERE, vlan)) + nft.goto("pass") for vlan in vlans}
+        messages += self._hook("arrived", nft.PRE_ROUTING, priorities.BRIDGE_FIRST, actions)
+        # iifname . ether daddr @here goto deliver
+        actions = {vlan: nft.lookup(_set(_HERE, vlan)) + nft.goto("deliver") for vlan in vlans}
+        messages += self._hook("received", nft.PRE_ROUTING, priorities.BRIDGE_DELIVERY, actions)
         return nft.transaction(messages)
 
-    def _hook(self, chain: str, hook: int, actions: dict[int, bytes]) -> Iterator[bytes]:
+    def _hook(
+        self, chain: str, hook: int, priority: int, actions: dict[int, bytes]
+    ) -> Iterator[bytes]:
         """Yield the chains that load the port and the virtual MAC of a frame, and then act on them.
 
         ``actions`` has the rest of the rule for each VLAN ID, and under 0 for untagged frames.
         """
         table = self._table
         if hook == nft.PRE_ROUTING:
-            priority, port, mac_at = priorities.BRIDGE_DELIVERY, nft.META_IIFNAME, _DESTINATION_AT
+            port, mac_at = nft.META_IIFNAME, _DESTINATION_AT
         else:
-            priority, port, mac_at = priorities.BRIDGE_LEARNING, nft.META_OIFNAME, _SOURCE_AT
+            port, mac_at = nft.META_OIFNAME, _SOURCE_AT
         _, mac_register = nft.registers(_PORT_NAME, ip.MAC)
         key = nft.meta(port) + _mac(mac_at, mac_register)
         yield table.base_chain(chain, hook, priority)
@@ -134,7 +149,7 @@ class BridgeTable:
         yield table.rule(chain, key, actions[0])
 
     def _delivery(self, macs: Collection[BridgedMac], *, by_name: bool) -> Iterator[bytes]:
-        """Yield the chains that replace the destination of a frame, and restore it."""
+        """Yield the chains that decide whether this host gets a frame."""
         table = self._table
         places = sorted({(mac.vhid, mac.bridge, mac.bridge_mac) for mac in macs})
         bridges_by_vhid = Counter(vhid for vhid, *_ in places)
@@ -146,16 +161,23 @@ class BridgeTable:
                 #     meta priority set ca7e:1 ether daddr set BRIDGE_MAC accept
                 yield table.rule(
                     "deliver",
-                    nft.match(_mac(_DESTINATION_AT), _virtual_mac(vhid)),
+                    _is_for(vhid),
                     has_name(_META_BRIDGE_NAME, bridge) if has_name_check else b"",
                     _set_priority(_priority(vhid)),
                     _set_destination(bridge_mac),
                     ip.ACCEPT,
                 )
-        yield table.base_chain("delivered", nft.LOCAL_IN, priorities.BRIDGE_DELIVERED)
+        yield table.chain("pass")
+        for vhid in bridges_by_vhid:
+            # ether daddr 00:00:5e:00:01:01 meta priority set ca7e:0 accept
+            yield table.rule("pass", _is_for(vhid), _set_priority(PASSING), ip.ACCEPT)
+        yield table.base_chain("delivered", nft.LOCAL_IN, priorities.BRIDGE_FIRST)
         # meta priority none accept
         yield table.rule("delivered", ip.has_priority(_NO_PRIORITY), ip.ACCEPT)
         for vhid in bridges_by_vhid:
+            # The destination differs if DNAT has directed the frame to a pod.
+            # meta priority ca7e:0 ether daddr 00:00:5e:00:01:01 drop
+            yield table.rule("delivered", ip.has_priority(PASSING), _is_for(vhid), ip.DROP)
             # meta priority ca7e:1 meta priority set none ether daddr set 00:00:5e:00:01:01 accept
             yield table.rule(
                 "delivered",
@@ -166,9 +188,18 @@ class BridgeTable:
             )
 
 
-def _ports(vlan: int) -> str:
-    """Return the name of the set for the frames of a VLAN, or for untagged frames."""
-    return f"ports-{vlan}" if vlan else "ports"
+def _set(kind: str, vlan: int) -> str:
+    """Return the name of a set for the frames of a VLAN, or for untagged frames."""
+    return f"{kind}-{vlan}" if vlan else kind
+
+
+def _move(vlan: int, source: str, target: str) -> bytes:
+    """Move the key in the register from one set to the other."""
+    return ip.add_to_set(_set(target, vlan), _AGEING_S) + ip.delete_from_set(_set(source, vlan))
+
+
+def _is_for(vhid: int) -> bytes:
+    return nft.match(_mac(_DESTINATION_AT), _virtual_mac(vhid))
 
 
 def _virtual_mac(vhid: int) -> bytes:

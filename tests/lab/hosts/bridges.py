@@ -4,9 +4,11 @@ The checks run on this machine's kernel, and on Debian's in ``lab.programs.bridg
 """
 
 import contextlib
+import re
 import select
 import socket
 import threading
+from pathlib import Path
 
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import VIP4
@@ -46,10 +48,22 @@ def add_guest(lab, host, number, bridge="vmbr0", subnet="10.77.0"):
 
 def drop_invalid(host):
     """Let the host's firewall see bridged packets and drop invalid ones, as that of Proxmox does."""
-    for family in "iptables", "ip6tables":
-        host.namespace.sysctl(f"net.bridge.bridge-nf-call-{family}", 1)
+    _use_br_netfilter(host, 1)
     rule = "meta l4proto tcp ct state invalid drop"
     host.namespace.run("nft", f"table inet wall {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}")
+
+
+def open_firewall(host):
+    """Undo ``drop_invalid``."""
+    _use_br_netfilter(host, 0)
+    host.namespace.run("nft", "delete table inet wall")
+
+
+def _use_br_netfilter(host, value):
+    """This does nothing unless the kernel has loaded that module."""
+    if Path("/proc/sys/net/bridge").exists():
+        for family in "iptables", "ip6tables":
+            host.namespace.sysctl(f"net.bridge.bridge-nf-call-{family}", value)
 
 
 @contextlib.contextmanager
@@ -107,7 +121,8 @@ def overheard(stranger, client, master, address=VIP4):
     count = 0
     with stranger.namespace.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL)) as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
-        assert ask(client, address) == master.name, f"{master.name} does not answer {client.name} at {address}"
+        server = ask(client, address)
+        assert server == master.name, f"{server or 'no host'} answers {client.name} at {address}"
         listener.setblocking(False)
         with contextlib.suppress(BlockingIOError):
             while True:
@@ -117,7 +132,9 @@ def overheard(stranger, client, master, address=VIP4):
 
 def assert_private(master, clients, stranger, addresses=(VIP4,)):
     """The master answers each client, and the stranger receives none of the requests."""
-    counts = {(one.name, address): overheard(stranger, one, master, address) for one in clients for address in addresses}
+    counts = {
+        (one.name, address): overheard(stranger, one, master, address) for one in clients for address in addresses
+    }
     assert not any(counts.values()), counts
 
 
@@ -132,4 +149,6 @@ def bridge_table(host):
 
 
 def wait_learned(host, port):
-    wait_until(lambda: f'"{port}" . ' in bridge_table(host), WAIT_S, f"{host.name} has learned {port}", 0.1)
+    """Wait until the rules deliver the frames from this port to the host."""
+    element = re.compile(f'set here {{[^}}]*"{port}"')
+    wait_until(lambda: element.search(bridge_table(host)), WAIT_S, f"{host.name} has learned {port}", 0.1)

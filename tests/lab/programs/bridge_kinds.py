@@ -53,10 +53,14 @@ def _guests(lab, first, **where):
 def vlan_aware_bridge():
     """The second group is on vmbr0.7. The uplink has that VLAN tagged, and the ports of the guests untagged."""
     with Lab.simple(2) as lab:
+        lab.switch.ip("link set br-lan type bridge vlan_filtering 1")
         for number, name in enumerate("ab", 1):
+            lab.switch.run("bridge", "vlan", "add", "dev", lab[name].port().device, "vid", "7")
             bridges.add_bridge(lab[name], options="vlan_filtering 1")
             bridges.drop_invalid(lab[name])
-            lab[name].namespace.run("bridge", "-batch", "-", stdin="vlan add dev eth0 vid 7\nvlan add dev vmbr0 vid 7 self\n")
+            lab[name].namespace.run(
+                "bridge", "-batch", "-", stdin="vlan add dev eth0 vid 7\nvlan add dev vmbr0 vid 7 self\n"
+            )
             lab[name].namespace.ip(
                 "link add vmbr0.7 link vmbr0 up type vlan id 7", f"address add 10.78.0.{number}/24 dev vmbr0.7"
             )
