@@ -1,4 +1,4 @@
-"""On a bridge, the requests for a virtual MAC reach only the master, and the guests of every member reach the master."""
+"""On a bridge, the requests for a virtual MAC reach only the master, from outside and from the guests of all hosts."""
 
 import contextlib
 import socket
@@ -72,6 +72,17 @@ def test_the_guests_of_a_master_that_was_cut_off_reach_the_one_that_remains(lab,
     wait_master(master, backup)
     master.wait_advert_sent()
     site.assert_served_by(master.host.name)
+
+
+@pytest.mark.acceptance
+def test_with_a_check_of_the_nic_a_master_that_is_cut_off_stops_serving_its_guests(lab, site):
+    a, b = start_cluster(lab, **SETTINGS, health_checks=[{"name": "uplink", "link": {"interface": "eth0"}}])
+    lab.unplug(lab["a"])
+    b.wait_state("MASTER")
+    wait_until(lambda: not lab["a"].held_addresses(), WAIT_S, "a has no address")
+    lab.plug(lab["a"])
+    a.wait_for(lambda status: status["master"], "hears the master")
+    site.assert_served_by("b")
 
 
 @pytest.mark.acceptance
