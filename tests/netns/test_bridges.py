@@ -76,7 +76,8 @@ def test_the_guests_of_a_master_that_was_cut_off_reach_the_one_that_remains(lab,
 
 @pytest.mark.acceptance
 def test_with_a_check_of_the_nic_a_master_that_is_cut_off_stops_serving_its_guests(lab, site):
-    a, b = start_cluster(lab, **SETTINGS, health_checks=[{"name": "uplink", "link": {"interface": "eth0"}}])
+    check = {"name": "uplink", "link": {"interface": "eth0"}, "demotion": "Exclude"}
+    a, b = start_cluster(lab, **SETTINGS, health_checks=[check])
     lab.unplug(lab["a"])
     b.wait_state("MASTER")
     wait_until(lambda: not lab["a"].held_addresses(), WAIT_S, "a has no address")
