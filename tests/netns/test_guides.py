@@ -19,7 +19,7 @@ import http.server, pathlib, socketserver, sys
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         is_primary = pathlib.Path(sys.argv[1]).read_text() == sys.argv[2]
-        self.send_response(200 if is_primary and self.path == "/primary" else 503)
+        self.send_response(200 if {"/primary": is_primary, "/health": True}.get(self.path) else 503)
         self.end_headers()
 socketserver.TCPServer(("127.0.0.1", 8008), Handler).serve_forever()
 """
@@ -38,8 +38,9 @@ def test_ipv4_ipv6_and_link_local_addresses_move_together(lab):
 @pytest.fixture
 def database(lab):
     """A file that names the primary, at first nobody, and two members with the group of the guide."""
-    (shown,) = code_blocks("docs/how-to/health-checks.md", "Follow the primary of a database")
-    (settings,) = tomllib.loads(shown.replace("192.0.2.10", VIP4))["group"]
+    shown, *_ = code_blocks("docs/how-to/databases.md", "Set up the group")
+    checks, _ = code_blocks("docs/how-to/databases.md", "PostgreSQL with Patroni")
+    (settings,) = tomllib.loads(shown.replace("192.0.2.10", VIP4) + checks)["group"]
     del settings["authentication"]
     primary = lab.directory / "primary"
     primary.touch()
@@ -58,6 +59,7 @@ def test_the_address_follows_the_primary_and_no_replica_has_it(database):
     wait_master(a, b)
     primary.write_text("b")
     wait_master(b, a)
+    a.wait_for(lambda status: status["health_checks"][0]["standby"], "counts as a replica")
     assert b.cli("handover", "database").returncode == 1
     primary.write_text("")
     wait_until(lambda: not a.host.held_addresses(VIP4) + b.host.held_addresses(VIP4), 15, "no host has the address")
