@@ -81,7 +81,7 @@ def check(lab, **fields):
     """Return the settings for a health check that fails on a host once the file ``bad-HOST`` exists."""
     command = ["sh", "-c", f"! test -e {lab.directory}/bad-$(uname -n)"]
     timing = {"period": "200ms", "timeout": "10s", "failure_threshold": 1}
-    return {"health_checks": [{"name": "primary", "exec": {"command": command}} | timing | fields]}
+    return {"health_checks": [{"name": "server", "exec": {"command": command}} | timing | fields]}
 
 
 def drop(lab, host, sources):

@@ -11,7 +11,7 @@ import pytest
 
 from carp_common.kernel.priorities import CHECK_TRAFFIC_CLASS
 from carp_protocol.settings.config import Dns, HealthCheck, TcpSocket
-from carp_sidecar.health_checks.monitor import run_once
+from carp_sidecar.health_checks.monitor import run_attempt
 from carp_sidecar.health_checks.sockets import asks_virtual_ip
 from carp_sidecar.kernel.links import Links
 from carp_sidecar.packets.client_sensor import ClientSensor
@@ -56,7 +56,9 @@ def test_the_sensor_does_not_take_the_check_of_a_backup_for_a_client(lab, versio
 
     async def check(*, as_backup):
         asks_virtual_ip.set(as_backup)
-        return await run_once(HealthCheck(name="x", action=kind(host=address, port=53), timeout_s=LIMIT_S), Links())
+        return (
+            await run_attempt(HealthCheck(name="x", action=kind(host=address, port=53), timeout_s=LIMIT_S), Links())
+        )[:2]
 
     with contextlib.closing(ClientSensor(interface, lambda: ((), [address]))) as sensor:
         host.call(sensor.count)
@@ -75,7 +77,7 @@ def test_the_sensor_ignores_the_reset_for_a_banner_that_comes_after_the_check(la
     async def check():
         asks_virtual_ip.set(True)
         action = TcpSocket(host=address, port=22)
-        return await run_once(HealthCheck(name="x", action=action, timeout_s=LIMIT_S), Links())
+        return (await run_attempt(HealthCheck(name="x", action=action, timeout_s=LIMIT_S), Links()))[:2]
 
     with (
         host.call(partial(socket.create_server, (address, 22), family=family)) as listener,

@@ -134,7 +134,7 @@ class Host:
         return task.result()
 
     def begin_stop(self, *, may_restart=True):
-        """Send SIGTERM, or SIGINT without ``may_restart``. Returns the task that ends with the process."""
+        """Stop the sidecar as `systemctl restart` does, or as `stop`. Returns the task that ends with the process."""
         loop = self.loop
 
         async def stop():

@@ -181,8 +181,14 @@ def overlay(module, **replacements):
 
 def stand_ins(clock, dice):
     """Return pairs of an object that the daemon uses, and its replacement."""
+
+    def monotonic():
+        """The clock of a host that was suspended is behind."""
+        loop = asyncio._get_running_loop()
+        return loop.time() if loop else clock.now
+
     return [
-        (time, overlay(time, time=lambda: EPOCH_S + clock.now, monotonic=lambda: clock.now)),
+        (time, overlay(time, time=lambda: EPOCH_S + clock.now, monotonic=monotonic)),
         (os, overlay(os, urandom=dice.randbytes, fsync=lambda _: None)),
         (
             secrets,

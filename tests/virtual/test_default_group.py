@@ -40,6 +40,19 @@ def test_a_pause_of_two_seconds_moves_nothing(world, fault, phase_s):
     assert [one.reset_at for one in connections] == [math.inf, math.inf]
 
 
+def test_a_master_whose_successor_has_served_does_not_take_the_address_back(world):
+    """Over a cable of their own, the backup learns at once that the master has lost its carrier."""
+    cable = world.add_segment()
+    a, b = hosts = world.add_hosts(2)
+    for host in hosts:
+        host.plug_in(cable, "eth1", f"10.78.0.{host.number}/24")
+        host.configure(README | {"advert_interface": "eth1"})
+    world.start_in_order(a, b)
+    world.run(35)
+    interrupt(world, a, "carrier", 1)
+    assert world.watch(10) == ["b"]
+
+
 @pytest.mark.parametrize(
     "group, limit_s, shown",
     [(README, KEEPALIVED_S, "3s"), (QUICK, 0.3, "0.2s"), (README | {"drain_for": "1m"}, 0.3, "0.2s")],

@@ -2,12 +2,14 @@
 
 import json
 import math
+from dataclasses import replace
 
 import pytest
 
 from carp_common.status.notes import has_fault
-from carp_protocol.settings.config import OTHER_ROLE_EXIT_CODE
+from carp_protocol.settings.config import OTHER_ROLE_EXIT_CODE, Exec
 from carp_sidecar.console.views import status_table
+from carp_sidecar.health_checks import monitor
 from lab.hosts.sidecar import VIP4
 from virtual.interruptions import FAULTS, interrupt
 
@@ -140,6 +142,87 @@ def test_an_older_primary_that_was_cut_off_does_not_overtake_its_successor(world
     assert world.watch(30) == ["b"]
 
 
+@IDS
+@ANSWERS
+@pytest.mark.parametrize("was_primary", [False, True])
+@pytest.mark.sampled(2)
+def test_a_writable_server_that_boots_behind_a_blocked_port_does_not_get_the_address(world, ids, standby, was_primary):
+    primary, stale = start(world, standby, ids=ids)
+    if was_primary:
+        primary, stale = stale, primary
+        stale.cut_power()
+        primary.service().exit_code = PRIMARY
+        world.run(310)
+        stale.boot()
+        world.run(5)
+    else:
+        world.run(300)
+    stale.cut_power()
+    stale.service().exit_code = PRIMARY
+    stale.cut()
+    stale.boot()
+    world.run(30)
+    stale.heal()
+    world.run(0.25)  # As in any split, its first advert can draw the virtual MAC to its port until the answer.
+    assert world.watch(30) == [primary.name]
+
+
+def test_a_late_advert_does_not_give_the_address_to_a_server_that_has_only_restarted(world):
+    _, b = start(world, UNCLEAR, detection="Probe")
+    known = len(b.calls)
+    world.until(lambda: len(b.calls) > known)
+    world.run(0.7)
+    b.service().exit_code = PRIMARY
+    b.port().is_deaf = True
+    world.run(0.21)
+    b.heal()
+    assert world.watch(10) == ["a"]
+
+
+def test_the_latest_primary_gets_the_address_back_from_an_older_one_after_its_server_has_restarted(world):
+    a, b = start(world)
+    with a.suspended():
+        b.service().exit_code = PRIMARY
+        world.run(10)
+    world.run(5)
+    b.service().exit_code = UNCLEAR
+    world.run(5)
+    b.service().exit_code = PRIMARY
+    assert world.watch(10) == ["a", "b"]
+
+
+def test_an_http_status_is_no_evidence_that_a_former_primary_has_been_a_replica(world, monkeypatch):
+    """mysqlchk answers 503 for a server that is down, too."""
+    run_attempt = monitor.run_attempt
+
+    async def ask_wrapper(check, links):
+        attempt = await run_attempt(replace(check, action=Exec(command=("/service",))), links)
+        return attempt._replace(http_status=0 if attempt.passed else 503, exit_code=None)
+
+    monkeypatch.setattr(monitor, "run_attempt", ask_wrapper)
+    a, b = start(world, checks=[{"name": "role", "role": "Primary", "http_get": {"port": 9200}}])
+    assert faults(a, b) == [False, False]
+    a.service().exit_code = UNCLEAR
+    world.run(10)
+    b.service().exit_code = PRIMARY
+    world.run(10)
+    a.service().exit_code = PRIMARY
+    assert world.watch(30) == ["b"]
+
+
+def test_a_second_check_that_fails_for_a_while_is_no_promotion(world):
+    a, b = start(world, checks=[ROLE, ROLE | {"name": "second", "exec": {"command": ["/second"]}}])
+    for old, new in (a, b), (b, a):
+        old.service().exit_code = REPLICA if old is a else PRIMARY
+        world.run(5)
+        new.service().exit_code = PRIMARY
+        world.run(5)
+    b.service("/second").exit_code = 127
+    world.run(5)
+    b.service("/second").exit_code = PRIMARY
+    assert world.watch(30) == ["a"]
+
+
 def test_a_handover_chooses_between_two_primaries(world):
     a, b = start(world)
     b.service().exit_code = PRIMARY
@@ -223,6 +306,24 @@ def test_a_replica_that_is_promoted_during_the_restart_takes_over(world, standby
     a.start()
     world.run(2)
     assert (a.has(VIP4), world.watch(30)) == (False, ["b"])
+
+
+@ANSWERS
+def test_a_restart_in_the_middle_of_a_switchover_does_not_delay_it(world, standby):
+    a, b = start(world, standby)
+    a.service().exit_code, b.service().exit_code = standby, PRIMARY
+    world.run(1.5)
+    a.stop()
+    assert world.until(lambda: world.client().server == "b") < 0.5
+
+
+def test_the_addresses_stay_parked_until_a_delayed_check_has_passed(world):
+    a, _ = start(world, checks=[ROLE | {"initial_delay": "15s"}])
+    began = world.now
+    a.stop()
+    a.start()
+    world.run(70)
+    assert world.client().servers(began) == ["a"]
 
 
 def test_a_primary_that_was_demoted_during_the_restart_is_not_master_again(world):

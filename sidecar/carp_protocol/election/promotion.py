@@ -6,57 +6,80 @@ Theory of operation
 Two members can pass a check of the role ``Primary`` at once. A virtual machine may have been
 suspended while its replica was promoted, and its server still accepts writes when it resumes.
 Clocks cannot tell which primary is the later one, because those of a suspended machine stand still.
-So promotions are counted instead, like the terms of Raft. A member that gains the role takes the
-number after the highest that it has heard from another member. Its adverts carry that number, and
-the election compares it before anything else.
+So promotions are counted instead, like the terms of Raft. A promoted member takes the number after
+the highest that it has heard from another member. Its adverts carry that number, and the election
+compares it before anything else.
 
 A check that begins to pass does not prove a promotion. A former primary may have restarted with old
 data, and it must not displace its successor. The promotion is *witnessed* only if the server has
-answered just before that it was in another role. Without that evidence, the member keeps its new
-number only if it hears no master. Otherwise it gets the number 0, and waits for that master to go.
+answered just before that it was in another role. Without that evidence, the member is
+*unconfirmed*. It keeps the number of its last promotion until it becomes master:
 
-Only the numbers of other members count. A primary that is cut off therefore cannot overtake its
-successor, however often its own check fails and passes again.
+- If it has heard a master that has left since, it counts as that master's successor.
+- If it has heard none since it started, its switch port may be blocked. It then claims no more than
+  a tie with the latest primary, and the ordinary rules let an established master win that tie.
+
+Only the numbers of other members raise a member's own. A primary that is cut off therefore cannot
+overtake its successor, however often its own check fails and passes again.
 """
 
+from typing import NamedTuple
+
 from carp_protocol.rank import Rank
-from carp_protocol.reason import Reason
 
 MAX_PROMOTION = 2**32 - 1
 
 
+class Promotions(NamedTuple):
+    """The numbers that a member has to remember through a restart. 0 stands for none."""
+
+    own: int = 0
+    highest_heard: int = 0
+
+
 class Promotion:
-    """The number of one member's promotion, and the highest number of the other members."""
+    """Whether one member is a primary, and since which promotion."""
 
     def __init__(self) -> None:
-        self.number: int | None = None
-        """None while this member is not a primary."""
-        self.highest_heard = 0
-        """The caller stores this value, so that a restarted primary gets its number again."""
-        self._is_tentative = False
+        self.known = Promotions()
+        self.is_unconfirmed = False
+        self._is_primary = False
+        self._has_heard_master = False
+
+    @property
+    def number(self) -> int | None:
+        """The number for the member's adverts, or None while it is not a primary."""
+        return self.known.own if self._is_primary else None
 
     def gain_role(self, *, is_witnessed: bool) -> None:
-        """Number the promotion of a member whose check has begun to pass."""
-        self.number = min(self.highest_heard + 1, MAX_PROMOTION)
-        self._is_tentative = not is_witnessed
+        """Record that the member's check has begun to pass."""
+        self._is_primary = True
+        self.is_unconfirmed = True
+        if is_witnessed:
+            self._confirm(self.known.highest_heard + 1)
 
     def lose_role(self) -> None:
         """Record that this member is no longer a primary."""
-        self.number = None
-        self._is_tentative = False
+        self._is_primary = False
+        self.is_unconfirmed = False
 
     def receive_advert(self, master: Rank) -> None:
-        """Record the number of another master, which also refutes an unwitnessed promotion."""
-        self.highest_heard = max(self.highest_heard, master.promotion or 0)
-        if self._is_tentative and not master.is_bow_out:
-            self.number = 0
-            self._is_tentative = False
+        """Record the number of another master."""
+        self._has_heard_master = True
+        if master.promotion and master.promotion > self.known.highest_heard:
+            self.known = self.known._replace(highest_heard=master.promotion)
 
-    def take_over(self, reason: Reason) -> None:
-        """Confirm the number of a new master. One that was handed the addresses is the latest.
+    def take_over(self) -> None:
+        """Give a new master its number, unless it has a confirmed one."""
+        if self.is_unconfirmed:
+            self._confirm(self.known.highest_heard + self._has_heard_master)
 
-        After a silence the number stays, because this member may be the one that is cut off.
-        """
-        if self.number is not None and reason is Reason.MASTER_BOWED_OUT:
-            self.gain_role(is_witnessed=True)
-        self._is_tentative = False
+    def abdicate(self) -> None:
+        """Let any other primary count as the later one, because the user has chosen it."""
+        self.known = self.known._replace(own=0)
+        self.is_unconfirmed = self._is_primary
+
+    def _confirm(self, number: int) -> None:
+        own = min(max(number, self.known.own, 1), MAX_PROMOTION)
+        self.known = self.known._replace(own=own)
+        self.is_unconfirmed = False

@@ -22,14 +22,20 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from carp_protocol.errors import Problem, group_place
-from carp_protocol.settings.config import Exec, GroupConfig, SidecarConfig
+from carp_protocol.settings.config import (
+    Exec,
+    GroupConfig,
+    HealthCheck,
+    SidecarConfig,
+    implied_role,
+)
 from carp_protocol.settings.document import Fields, Problems, is_name
 from carp_protocol.settings.reader import LoadKey, find_clashes, read_group, read_settings
 from carp_protocol.settings.table import GROUP
 
 _DISPENSABLE_KEYS = frozenset(setting.key for setting in GROUP.settings if setting.dispensable)
 _NO_EXEC = (
-    "runs a program, which this node does not allow, so the group runs without it; to allow it, "
+    "runs a program, which this node does not allow, so it is left out; to allow it, "
     "set sidecar.allowExecChecks in the values of the chart (carp-sidecar run --allow-exec)"
 )
 
@@ -135,7 +141,15 @@ def _read_entry(
         problems.ignored += [Problem(f"{place}.{field}", _NO_EXEC) for field in forbidden_fields]
         checks = tuple(check for check in checks if check.name not in forbidden_checks)
         group = replace(group, hook=(), prepare=())
+    if any(check not in checks and _has_own_role(check) for check in group.health_checks):
+        message = "cannot be tested, and the addresses must not go to a server in another role"
+        problems.add(f"{place}.role", message)
     return replace(group, health_checks=checks, is_from_operator=True)
+
+
+def _has_own_role(check: HealthCheck) -> bool:
+    """Return whether the check names its role. One that only has the name is left out like any."""
+    return check.role not in (None, implied_role(check.name, check.demotion))
 
 
 def _is_dispensable(problems: Problems) -> bool:

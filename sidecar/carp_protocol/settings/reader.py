@@ -45,6 +45,7 @@ from carp_protocol.settings.config import (
     Network,
     PeerMode,
     Peers,
+    Role,
     SidecarConfig,
     TcpSocket,
     default_failure_threshold,
@@ -207,7 +208,8 @@ def _with_waiting_defaults(group: GroupConfig) -> GroupConfig:
 
     ``detection = "Probe"`` says so. So does ``drain_for``, with which two hosts serve at once.
     """
-    may_drain = group.drain_for_s and not (group.hook or group.sync_group or group.role)
+    has_one_server = group.hook or group.sync_group or group.role is Role.PRIMARY
+    may_drain = group.drain_for_s and not has_one_server
     if not (may_drain or "detection" in group.written):
         group = replace(group, detection=Detection.DEAD_TIME)
     if group.detection is Detection.DEAD_TIME and "advertisement_interval" not in group.written:

@@ -124,7 +124,7 @@ def _try_command(check: HealthCheck, action: Exec, unit: Unit) -> _Trial:
 def _failure(check: HealthCheck, attempt: Attempt, verb: str) -> _Trial:
     """Describe a failed attempt. As in the status, a server in another role is no fault."""
     role_failure = attempt.role_failure(check)
-    if role_failure is RoleFailure.OTHER_ROLE:
+    if role_failure in (RoleFailure.OTHER_ROLE, RoleFailure.DECLINED):
         verb = "finds the server in another role"
-    is_expected = role_failure in (RoleFailure.OTHER_ROLE, RoleFailure.UNCLEAR)
+    is_expected = role_failure not in (None, RoleFailure.DOWN)
     return _Trial(Result.FAILED, f"{verb}: {attempt.message}", needs_attention=not is_expected)

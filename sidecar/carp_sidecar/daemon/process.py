@@ -169,14 +169,17 @@ async def _main(
     _tune_for_latency()
     may_restart = False
 
-    def terminate() -> None:
-        """Handle SIGTERM, with which supervisors restart a service. SIGINT ends it for good."""
+    def interrupt() -> None:
+        """Handle SIGINT, with which the systemd unit announces a restart.
+
+        Any other signal would kill a running 0.12.0 in its upgrade. The variable keeps Ctrl-C final.
+        """
         nonlocal may_restart
-        may_restart = True
+        may_restart = os.environ.get("KUBECARP_RESTART_SIGNAL") == "SIGINT"
         should_stop.set()
 
-    loop.add_signal_handler(signal.SIGTERM, terminate)
-    loop.add_signal_handler(signal.SIGINT, should_stop.set)
+    loop.add_signal_handler(signal.SIGTERM, should_stop.set)
+    loop.add_signal_handler(signal.SIGINT, interrupt)
     loop.add_signal_handler(signal.SIGHUP, daemon.reload)
     # The guardian has blocked SIGHUP since the fork, until we have this handler.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})

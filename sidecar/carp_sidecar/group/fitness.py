@@ -28,5 +28,5 @@ def _apply_role(group: GroupState, health: HealthChecker) -> None:
     group.engine.set_primary(
         group.now(),
         is_primary=group.config.role is Role.PRIMARY and all_pass,
-        is_witnessed=any(one.role_failure is RoleFailure.OTHER_ROLE for one in checks),
+        is_witnessed={one.role_failure for one in checks} - {None} == {RoleFailure.OTHER_ROLE},
     )

@@ -154,7 +154,9 @@ class Parking:
     def pick_up(self, removals: Sequence[bytes]) -> None:
         """Adopt parked addresses. ``removals`` are the netlink requests that would remove them."""
         self._removals = removals
-        self._pick_up_until = self._group.now() + _PICK_UP_TIMEOUT_S
+        group = self._group
+        # A member that follows a role cannot become master before its checks have passed.
+        self._pick_up_until = group.now() + (PARKED_S if group.config.role else _PICK_UP_TIMEOUT_S)
 
     def review(self, *, may_serve: bool = True) -> None:
         """Remove the parked addresses that we do not use, once the election has decided.

@@ -10,11 +10,17 @@ from http import HTTPStatus
 
 from carp_protocol.settings.config import OTHER_ROLE_EXIT_CODE, Action, Exec, HttpGet
 
-_SERVER_ERRORS = (
+_ERRORS = (
+    HTTPStatus.BAD_REQUEST,
+    HTTPStatus.UNAUTHORIZED,
+    HTTPStatus.FORBIDDEN,
+    HTTPStatus.NOT_FOUND,
+    HTTPStatus.METHOD_NOT_ALLOWED,
     HTTPStatus.INTERNAL_SERVER_ERROR,
     HTTPStatus.BAD_GATEWAY,
     HTTPStatus.GATEWAY_TIMEOUT,
 )
+"""These mean a wrong request or a broken server. A standby answers 503, or 429 as Vault does."""
 _CANNOT_EXECUTE = (126, 127)
 """The exit codes with which a shell reports a program that it cannot run."""
 
@@ -23,6 +29,8 @@ class RoleFailure(Enum):
     """What a failed attempt says about the server."""
 
     OTHER_ROLE = auto()
+    DECLINED = auto()
+    """The server lacks the role. But wrappers such as mysqlchk say that of a dead server too."""
     DOWN = auto()
     """The server is down, or the check itself is broken. Either way, no promotion would count."""
     UNCLEAR = auto()
@@ -36,8 +44,8 @@ def classify_failure(
     if timed_out:
         return RoleFailure.DOWN
     if isinstance(action, HttpGet):
-        has_answered = http_status and http_status not in _SERVER_ERRORS
-        return RoleFailure.OTHER_ROLE if has_answered else RoleFailure.DOWN
+        has_answered = http_status and http_status not in _ERRORS
+        return RoleFailure.DECLINED if has_answered else RoleFailure.DOWN
     if isinstance(action, Exec):
         if exit_code == OTHER_ROLE_EXIT_CODE:
             return RoleFailure.OTHER_ROLE

@@ -49,10 +49,11 @@ def unknown_user(name: str) -> str:
 async def usable_account(name: str) -> Account:
     """Return an account as which this process can start and kill programs. Raises UnusableUser.
 
-    Concurrent calls for one name share a single lookup, so that lookups that hang do not pile up.
+    An account that was found is kept until the process ends. Otherwise a slow directory server
+    would fail the check on all hosts at once. Concurrent calls for one name share a single lookup.
     """
     lookup = _lookups.get(name)
-    if lookup is None or lookup.done():
+    if lookup is None or (lookup.done() and (lookup.exception() or not lookup.result())):
         lookup = _lookups[name] = _threads.submit(find_account, name)
     account = await asyncio.shield(asyncio.wrap_future(lookup))
     if account is None:

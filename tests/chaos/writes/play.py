@@ -88,7 +88,7 @@ def _cause(site, step, *, has_roles):
         if step.fault == "death":
             short_faults.die(lab, victim)
         else:
-            os.kill(site.daemons[victim.name][0], signal.SIGINT)
+            os.kill(site.daemons[victim.name][0], signal.SIGTERM)
         if is_replaced:
             promote(lab, backup.name)
 

@@ -74,7 +74,9 @@ def group(name: str = "web", vhid: int = 1, *, virtual_mac: bool = True, **field
         "advertisement_interval": "200ms",
         "mac_address": "Virtual" if virtual_mac else "Interface",
     }
-    if not (fields.get("hook") or fields.get("authentication", {}).get("mode") == "Compatible"):
+    if not (
+        fields.get("hook") or "suspicion" in fields or fields.get("authentication", {}).get("mode") == "Compatible"
+    ):
         defaults["detection"] = "Probe"
     return defaults | fields
 

@@ -98,6 +98,13 @@ def test_programs_run_only_where_the_node_allows_them() -> None:
     assert allowed.problems == ()
 
 
+def test_a_group_does_not_run_without_the_check_of_its_role():
+    check = {"name": "leader", "role": "Primary", "exec": {"command": ["/bin/true"]}}
+    reading = read_agent_document({"group": [entry("db", 1, health_checks=[check])]}, load_key=bytes)
+    assert (reading.config.groups, reading.refused) == ((), ("db",))
+    assert any("set sidecar.allowExecChecks" in problem.message for problem in reading.problems)
+
+
 @pytest.mark.parametrize(
     "document",
     [

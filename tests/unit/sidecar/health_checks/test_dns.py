@@ -16,7 +16,7 @@ from carp_protocol.settings.config import Dns, HealthCheck
 from carp_sidecar.health_checks import dns_query
 from carp_sidecar.health_checks.dns_messages import Query
 from carp_sidecar.health_checks.dns_query import MAX_REPLY_BYTES
-from carp_sidecar.health_checks.monitor import run_once
+from carp_sidecar.health_checks.monitor import run_attempt
 from carp_sidecar.kernel.links import Links
 from lab.hosts.sidecar import SOURCES
 
@@ -65,7 +65,7 @@ async def server(protocol, reply, host="127.0.0.1"):
 async def check(protocol, reply, timeout_s=30, **fields):
     async with server(protocol, reply) as port:
         action = Dns(port=port, protocol=protocol, **fields)
-        return await run_once(HealthCheck(name="dns", action=action, timeout_s=timeout_s), Links())
+        return (await run_attempt(HealthCheck(name="dns", action=action, timeout_s=timeout_s), Links()))[:2]
 
 
 @PROTOCOLS
@@ -158,7 +158,7 @@ async def test_a_server_that_has_stopped_refuses(protocol):
         pass
     await asyncio.sleep(0)
     stopped = HealthCheck(name="dns", action=Dns(port=port, protocol=protocol), timeout_s=30)
-    assert await run_once(stopped, Links()) == (False, "Connection refused")
+    assert (await run_attempt(stopped, Links()))[:2] == (False, "Connection refused")
 
 
 @pytest.mark.slow

@@ -25,6 +25,13 @@ def test_a_program_does_not_start_for_an_unknown_user(tmp_path):
     assert not (tmp_path / "ran").exists()
 
 
+def test_an_account_that_was_found_needs_no_directory_any_more(monkeypatch):
+    name = pwd.getpwuid(os.geteuid()).pw_name
+    assert not run(name).failure
+    monkeypatch.setattr(users, "find_account", lambda _: None)
+    assert not run(name).failure
+
+
 def test_a_lookup_that_hangs_ends_at_the_timeout_and_is_not_repeated(monkeypatch):
     released = threading.Event()
     names = []
