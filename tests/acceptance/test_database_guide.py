@@ -195,6 +195,10 @@ def test_the_address_stays_on_a_node_of_galera_that_is_in_sync(boot):
     first = trio.wait_holder(trio.names)
     assert_status_notices(trio, first, others(first)[0], "systemctl stop mariadb", "systemctl start mariadb")
 
+    trio.on(first, "mariadb -e 'SET GLOBAL wsrep_desync = ON'; sleep 5")  # It has the state of a donor now.
+    assert trio.holders() == [first]
+    trio.on(first, "mariadb -e 'SET GLOBAL wsrep_desync = OFF'")
+
     with writing(trio, MariaDB) as writer:
         trio.on(first, GALERA_HANDOVER)
         second = trio.wait_holder(others(first))

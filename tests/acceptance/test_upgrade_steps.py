@@ -1,4 +1,4 @@
-"""A pair of hosts that relies on the old defaults is upgraded and rolled back, with and without the changelog's steps."""
+"""A pair that relies on the old defaults is upgraded and rolled back, with and without the changelog's steps."""
 
 import json
 import time

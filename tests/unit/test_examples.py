@@ -99,7 +99,7 @@ def test_the_dns_servers_have_the_files_of_the_guide() -> None:
 
 def test_the_unit_gives_the_heap_the_settings_of_the_image() -> None:
     """And of the lab, where every figure is measured."""
-    (environment,) = unit()["Environment"]
+    (environment,) = (line for line in unit()["Environment"] if not line.startswith("KUBECARP_"))
     assert set(environment.split()) == {f"{name}={value}" for name, value in MALLOC.items()}
 
 

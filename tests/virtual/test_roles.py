@@ -191,6 +191,18 @@ def test_the_latest_primary_gets_the_address_back_from_an_older_one_after_its_se
     assert world.watch(10) == ["a", "b"]
 
 
+@pytest.mark.parametrize("fault", ["cut", "pause"])
+def test_a_former_primary_that_has_restarted_gives_the_address_back_after_a_stall_of_its_successor(world, fault):
+    a, b = start(world)
+    a.service().exit_code, b.service().exit_code = UNCLEAR, PRIMARY
+    world.run(10)
+    a.service().exit_code = PRIMARY
+    world.run(10)
+    interrupt(world, b, fault, 5)
+    world.run(2)
+    assert world.watch(30) == ["b"]
+
+
 def test_an_http_status_is_no_evidence_that_a_former_primary_has_been_a_replica(world, monkeypatch):
     """mysqlchk answers 503 for a server that is down, too."""
     run_attempt = monitor.run_attempt

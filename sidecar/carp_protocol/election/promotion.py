@@ -18,14 +18,18 @@ answered just before that it was in another role. Without that evidence, the mem
 - If it has heard a master that has left since, it counts as that master's successor.
 - If it has heard none since it started, its switch port may be blocked. It then claims no more than
   a tie with the latest primary, and the ordinary rules let an established master win that tie.
+- A former primary that has stood beside its successor for longer than a switchover takes has only
+  restarted. It keeps its old number, so the successor gets the addresses back after a stall.
 
 Only the numbers of other members raise a member's own. A primary that is cut off therefore cannot
 overtake its successor, however often its own check fails and passes again.
 """
 
+import math
 from typing import NamedTuple
 
 from carp_protocol.rank import Rank
+from carp_protocol.settings.config import GroupConfig
 
 MAX_PROMOTION = 2**32 - 1
 
@@ -45,6 +49,9 @@ class Promotion:
         self.is_unconfirmed = False
         self._is_primary = False
         self._has_heard_master = False
+        self._second_since = math.inf
+        """When this member first heard a master while it was an unconfirmed primary."""
+        self._is_refuted = False
 
     @property
     def number(self) -> int | None:
@@ -55,6 +62,8 @@ class Promotion:
         """Record that the member's check has begun to pass."""
         self._is_primary = True
         self.is_unconfirmed = True
+        self._second_since = math.inf
+        self._is_refuted = False
         if is_witnessed:
             self._confirm(self.known.highest_heard + 1)
 
@@ -63,23 +72,39 @@ class Promotion:
         self._is_primary = False
         self.is_unconfirmed = False
 
-    def receive_advert(self, master: Rank) -> None:
+    def receive_advert(self, master: Rank, config: GroupConfig, now: float) -> None:
         """Record the number of another master."""
         self._has_heard_master = True
+        if self.is_unconfirmed and self.known.own:
+            self._second_since = min(self._second_since, now)
+            self._is_refuted = now > self._second_since + _longest_switchover_s(config)
         if master.promotion and master.promotion > self.known.highest_heard:
             self.known = self.known._replace(highest_heard=master.promotion)
 
     def take_over(self) -> None:
         """Give a new master its number, unless it has a confirmed one."""
-        if self.is_unconfirmed:
+        if self.is_unconfirmed and not self._is_refuted:
             self._confirm(self.known.highest_heard + self._has_heard_master)
 
     def abdicate(self) -> None:
         """Let any other primary count as the later one, because the user has chosen it."""
         self.known = self.known._replace(own=0)
         self.is_unconfirmed = self._is_primary
+        self._is_refuted = False
 
     def _confirm(self, number: int) -> None:
         own = min(max(number, self.known.own, 1), MAX_PROMOTION)
         self.known = self.known._replace(own=own)
         self.is_unconfirmed = False
+
+
+def _longest_switchover_s(config: GroupConfig) -> float:
+    """Return for how long a master may go on advertising after its server has lost the role.
+
+    A check that has its role from its name may lack the exit code for a witness. Such a pair cannot
+    tell a restart from a promotion that is long ahead of the demotion.
+    """
+    checks = [one for one in config.health_checks if one.role]
+    if not all(one.names_role for one in checks):
+        return math.inf
+    return max((one.failure_threshold + 1) * max(one.period_s, one.timeout_s) for one in checks)

@@ -25,9 +25,7 @@ from carp_protocol.errors import Problem, group_place
 from carp_protocol.settings.config import (
     Exec,
     GroupConfig,
-    HealthCheck,
     SidecarConfig,
-    implied_role,
 )
 from carp_protocol.settings.document import Fields, Problems, is_name
 from carp_protocol.settings.reader import LoadKey, find_clashes, read_group, read_settings
@@ -141,15 +139,10 @@ def _read_entry(
         problems.ignored += [Problem(f"{place}.{field}", _NO_EXEC) for field in forbidden_fields]
         checks = tuple(check for check in checks if check.name not in forbidden_checks)
         group = replace(group, hook=(), prepare=())
-    if any(check not in checks and _has_own_role(check) for check in group.health_checks):
+    if any(check not in checks and check.names_role for check in group.health_checks):
         message = "cannot be tested, and the addresses must not go to a server in another role"
         problems.add(f"{place}.role", message)
     return replace(group, health_checks=checks, is_from_operator=True)
-
-
-def _has_own_role(check: HealthCheck) -> bool:
-    """Return whether the check names its role. One that only has the name is left out like any."""
-    return check.role not in (None, implied_role(check.name, check.demotion))
 
 
 def _is_dispensable(problems: Problems) -> bool:

@@ -1,4 +1,4 @@
-"""Plays cells of writes once more: ``python -m chaos.sweep.writes.worker kubecarp|keepalived SOURCES STORE CELL...``."""
+"""Plays cells of writes: ``python -m chaos.sweep.writes.worker kubecarp|keepalived SOURCES STORE CELL...``."""
 
 import sys
 from functools import partial
