@@ -28,6 +28,7 @@ overtake its successor, however often its own check fails and passes again.
 import math
 from typing import NamedTuple
 
+from carp_protocol.packets.messages import MasterSeen
 from carp_protocol.rank import Rank
 from carp_protocol.settings.config import GroupConfig
 
@@ -51,7 +52,6 @@ class Promotion:
         self._has_heard_master = False
         self._second_since = math.inf
         """When this member first heard a master while it was an unconfirmed primary."""
-        self._is_refuted = False
 
     @property
     def number(self) -> int | None:
@@ -63,7 +63,6 @@ class Promotion:
         self._is_primary = True
         self.is_unconfirmed = True
         self._second_since = math.inf
-        self._is_refuted = False
         if is_witnessed:
             self._confirm(self.known.highest_heard + 1)
 
@@ -72,25 +71,25 @@ class Promotion:
         self._is_primary = False
         self.is_unconfirmed = False
 
-    def receive_advert(self, master: Rank, config: GroupConfig, now: float) -> None:
+    def receive_advert(self, master: Rank, now: float) -> None:
         """Record the number of another master."""
         self._has_heard_master = True
         if self.is_unconfirmed and self.known.own:
             self._second_since = min(self._second_since, now)
-            self._is_refuted = now > self._second_since + _longest_switchover_s(config)
         if master.promotion and master.promotion > self.known.highest_heard:
             self.known = self.known._replace(highest_heard=master.promotion)
 
-    def take_over(self) -> None:
-        """Give a new master its number, unless it has a confirmed one."""
-        if self.is_unconfirmed and not self._is_refuted:
+    def take_over(self, predecessor: MasterSeen | None, config: GroupConfig) -> None:
+        """Give a new master its number, unless it has a confirmed one or has only restarted."""
+        beside_s = predecessor.seen_at - self._second_since if predecessor else 0.0
+        if self.is_unconfirmed and beside_s <= _longest_switchover_s(config):
             self._confirm(self.known.highest_heard + self._has_heard_master)
 
     def abdicate(self) -> None:
         """Let any other primary count as the later one, because the user has chosen it."""
         self.known = self.known._replace(own=0)
         self.is_unconfirmed = self._is_primary
-        self._is_refuted = False
+        self._second_since = math.inf
 
     def _confirm(self, number: int) -> None:
         own = min(max(number, self.known.own, 1), MAX_PROMOTION)

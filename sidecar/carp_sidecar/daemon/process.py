@@ -172,7 +172,7 @@ async def _main(
     def interrupt() -> None:
         """Handle SIGINT, with which the systemd unit announces a restart.
 
-        Any other signal would kill a running 0.12.0 in its upgrade. The variable keeps Ctrl-C final.
+        Any other signal would kill a running 0.12.0 in an upgrade. Ctrl-C lacks the variable.
         """
         nonlocal may_restart
         may_restart = os.environ.get("KUBECARP_RESTART_SIGNAL") == "SIGINT"
