@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from carp_common.status.notes import has_fault
-from carp_protocol.settings.config import OTHER_ROLE_EXIT_CODE, Exec
+from carp_protocol.settings.config import OTHER_ROLE_EXIT_CODE, SERVER_DOWN_EXIT_CODE, Exec
 from carp_sidecar.console.views import status_table
 from carp_sidecar.health_checks import monitor
 from lab.hosts.sidecar import VIP4
@@ -262,6 +262,7 @@ def test_a_healthy_pair_passes_and_names_the_replica(world, standby, fields):
 
 BREAKS = {
     "hangs": lambda host: setattr(host.service(), "takes_s", math.inf),
+    "cannot ask": lambda host: setattr(host.service(), "exit_code", SERVER_DOWN_EXIT_CODE),
     "no script": lambda host: setattr(host.service(), "exit_code", 127),
     "closed port": lambda host: setattr(host.service("/port"), "exit_code", 1),
     "resigned": lambda host: host.request("resign"),
@@ -281,7 +282,7 @@ def test_the_status_fails_without_a_primary(world):
     a.service().exit_code = REPLICA
     world.run(SETTLE_S)
     assert faults(a, b) == [True, True]
-    assert "promote one" in status_table(b.status())[-1]
+    assert "only if none has it" in status_table(b.status())[-1]
 
 
 @pytest.mark.parametrize("mac", ["Auto", "Virtual", "Interface"])

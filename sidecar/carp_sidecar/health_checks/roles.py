@@ -8,7 +8,13 @@ only if its server was in another role before (``election/promotion.py``).
 from enum import Enum, auto
 from http import HTTPStatus
 
-from carp_protocol.settings.config import OTHER_ROLE_EXIT_CODE, Action, Exec, HttpGet
+from carp_protocol.settings.config import (
+    OTHER_ROLE_EXIT_CODE,
+    SERVER_DOWN_EXIT_CODE,
+    Action,
+    Exec,
+    HttpGet,
+)
 
 _ERRORS = (
     HTTPStatus.BAD_REQUEST,
@@ -49,6 +55,10 @@ def classify_failure(
     if isinstance(action, Exec):
         if exit_code == OTHER_ROLE_EXIT_CODE:
             return RoleFailure.OTHER_ROLE
-        if exit_code is None or exit_code < 0 or exit_code in _CANNOT_EXECUTE:
+        if (
+            exit_code is None
+            or exit_code < 0
+            or exit_code in (SERVER_DOWN_EXIT_CODE, *_CANNOT_EXECUTE)
+        ):
             return RoleFailure.DOWN
     return RoleFailure.UNCLEAR
