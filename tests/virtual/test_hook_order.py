@@ -24,6 +24,7 @@ def start(world, priorities=(200, 100), *, has_second_group=False, **fields):
         if has_second_group:
             host.plug_in(outside, "eth1", f"10.78.0.{host.number}/24")
             groups.append(at_defaults("other", 2, priority=priority, addresses=[OTHER], interface="eth1"))
+            del groups[-1]["detection"]  # The lab's groups without a hook have Probe.
             common = {"sync_group": "both", "preemption": fields.get("preemption", {})}
             groups = [one | common for one in groups]
         host.configure(*groups)
