@@ -170,7 +170,7 @@ def test_a_host_whose_check_times_out_stops_draining(lab, clients):
     wait_draining(a, "Draining", connections=len(opened))
     (lab.directory / "bad-a").touch()
     wait_outcome(opened, "reset")
-    wait_draining(a, "Idle", reset=len(opened), reason="the health check primary timed out")
+    wait_draining(a, "Idle", reset=len(opened), reason="the health check server timed out")
 
 
 @pytest.mark.slow
