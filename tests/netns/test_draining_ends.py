@@ -270,7 +270,7 @@ def test_a_killed_daemon_leaves_nothing(lab, clients, with_guardian):
 @pytest.mark.acceptance
 @pytest.mark.parametrize(
     "cause, reason",
-    [("check", "the health check primary failed"), ("resign", "this host resigned"), ("stop", "")],
+    [("check", "the health check server failed"), ("resign", "this host resigned"), ("stop", "")],
 )
 def test_a_failed_check_and_a_stop_do_not_drain(lab, clients, goal, cause, reason):
     a, b = start(lab, **check(lab))
