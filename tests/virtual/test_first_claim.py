@@ -8,16 +8,11 @@ from carp_common.status.notes import has_fault, notes_of
 from lab.hosts.arp_limit import MOST_ARP_FRAMES, busiest_second
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.kernel import Mood
+from virtual.owners import add_owner
 
 SECOND, THIRD = "10.77.0.101", "10.77.0.102"
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
 COMPATIBLE = {"authentication": {"mode": "Compatible", "key": "password"}, "advertisement_interval": "1s"}
-
-
-def add_nas(world, address):
-    (nas,) = world.add_hosts(1)
-    nas.kernel.add_address("eth0", f"{address}/{64 if ':' in address else 24}")
-    return nas
 
 
 def probes(world, since, address=VIP4):
@@ -34,7 +29,7 @@ def holders(world, address):
 @pytest.mark.parametrize("address", [VIP4, VIP6], ids=["IPv4", "IPv6"])
 def test_a_machine_keeps_its_address_until_it_gives_it_up(world, address, mac):
     a, b = world.add_hosts(2)
-    nas = add_nas(world, address)
+    nas = add_owner(world, address)
     world.client(address)
     world.run(1.1)
     for host in a, b:
@@ -57,7 +52,7 @@ def test_a_machine_keeps_its_address_until_it_gives_it_up(world, address, mac):
 
 def test_the_setting_takes_the_address_at_once(world):
     (a,) = world.add_hosts(1)
-    add_nas(world, VIP4)
+    add_owner(world, VIP4)
     a.configure(group()).start()
     world.run(2)
     a.reload(group(take_used_addresses=True))
@@ -68,7 +63,7 @@ def test_the_setting_takes_the_address_at_once(world):
 @pytest.mark.parametrize("has_client_list", [True])
 def test_only_the_used_address_of_a_group_is_left_out(world, mac):
     a, b = world.start_group(2, mac_address=mac)
-    add_nas(world, SECOND)
+    add_owner(world, SECOND)
     for host in b, a:
         host.reload(group(advskew=host.number, mac_address=mac, addresses=[VIP4, SECOND, THIRD]))
     assert world.watch(3) == ["a"]
@@ -115,7 +110,7 @@ def test_a_master_that_answers_from_another_mac_than_it_advertises_from_is_a_mem
 def test_a_mistyped_address_of_a_new_member_is_not_taken_in_a_failover(world):
     (a,) = world.start_group(1)
     (b,) = world.add_hosts(1)
-    add_nas(world, SECOND)
+    add_owner(world, SECOND)
     b.configure(group(addresses=[SECOND])).start()
     world.run(2)
     a.cut_power()
@@ -136,7 +131,7 @@ def test_a_new_member_with_another_key_does_not_become_a_second_master(world):
 @pytest.mark.parametrize("event", ["death", "reboot", "another group"])
 def test_a_known_address_waits_for_no_probe(world, event):
     a, b = world.start_group(2)
-    add_nas(world, VIP4)
+    add_owner(world, VIP4)
     if event == "death":
         a.cut_power()
     elif event == "reboot":
@@ -153,7 +148,7 @@ def test_an_address_that_has_been_gone_for_long_is_probed_for_again(world):
     (a,) = world.start_group(1)
     a.reload()
     world.run(61)
-    add_nas(world, VIP4)
+    add_owner(world, VIP4)
     a.reload(group())
     world.run(3)
     assert not a.has(VIP4)
@@ -161,12 +156,13 @@ def test_an_address_that_has_been_gone_for_long_is_probed_for_again(world):
 
 def test_the_addresses_of_a_host_that_ran_an_earlier_release_are_known(world):
     (a,) = world.start_group(1)
+    world.run(61)
     a.stop()
     path = a.directory / "state" / "state.json"
     state = json.loads(path.read_text())
     assert state.pop("addresses") == [VIP4]
     path.write_text(json.dumps(state))
-    add_nas(world, VIP4)
+    add_owner(world, VIP4)
     a.start()
     assert world.until(lambda: a.has(VIP4)) < 1
 
@@ -184,7 +180,7 @@ def test_replacing_the_only_address_changes_no_state(world):
 
 def test_a_used_address_does_not_stop_the_rest_of_its_sync_group(world):
     a, b = world.start_group(2, sync_group="both")
-    add_nas(world, SECOND)
+    add_owner(world, SECOND)
     for host, advskew in (a, 0), (b, 50):
         fields = {"sync_group": "both", "advskew": advskew}
         host.reload(group(**fields), group("other", 2, addresses=[SECOND], **fields))
@@ -198,9 +194,9 @@ def test_backups_probe_once_for_an_address_that_their_master_then_announces(worl
     began = world.now
     for host in hosts:
         host.reload(group(advskew=10 * host.number, addresses=[VIP4, SECOND]))
-    world.run(0.4)
+    world.run(2)
     assert not any("unclaimed_addresses" in host.group() for host in hosts)
-    assert probes(world, began, SECOND) == 3 + 5
+    assert probes(world, began, SECOND) == 6 + 5
 
 
 def test_addresses_that_keep_coming_do_not_delay_the_earlier_ones(world):

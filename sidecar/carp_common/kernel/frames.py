@@ -209,9 +209,13 @@ def arp_request(
     return _arp(_ARP_REQUEST, sender_mac, sender, target, destination_mac)
 
 
-def gratuitous_arp_request(mac: str, address: str) -> bytes:
-    """Encode a broadcast ARP request which announces that ``address`` is at ``mac``."""
-    return _arp(_ARP_REQUEST, mac, address, address, BROADCAST_MAC)
+def gratuitous_arp_request(mac: str, address: str, *, sender_mac: str = "") -> bytes:
+    """Encode a broadcast ARP request which announces that ``address`` is at ``mac``.
+
+    If ``mac`` belongs to another host, pass our own as ``sender_mac``, which the switches learn.
+    """
+    frame = _arp(_ARP_REQUEST, mac, address, address, BROADCAST_MAC)
+    return frame[:6] + mac_to_bytes(sender_mac or mac) + frame[12:]
 
 
 def gratuitous_arp_reply(mac: str, address: str) -> bytes:

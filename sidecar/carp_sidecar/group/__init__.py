@@ -29,6 +29,8 @@ hooks              runs the user's programs
 own_source         makes a master connect to its Services from the own address of its node
 own_address_guard  keeps the group from taking over the regular address of one of its members
 first_claim        keeps the group from taking an address that another machine has
+claim_watch        gives an address back if its owner answers after all
+owner_probes       sends the probes of those two, and knows the MACs of the members
 mismatches         explains why the adverts of another member are rejected
 peer_list          finds the members of a unicast group that are missing from a list of peers
 reports            turns what happens into events, and counts it in ``statistics``
