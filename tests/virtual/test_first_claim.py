@@ -15,10 +15,10 @@ MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
 COMPATIBLE = {"authentication": {"mode": "Compatible", "key": "password"}, "advertisement_interval": "1s"}
 
 
-def probes(world, since, address=VIP4):
+def probes(world, since, address, host):
     last_byte = int(address.rpartition(".")[2])
-    frames = (frame for at, _, frame in world.lan.frames if at >= since and frame[12:14] == b"\x08\x06")
-    return sum(frame[28:32] == bytes(4) and frame[41] == last_byte for frame in frames)
+    frames = (frame for at, port, frame in world.lan.frames if at >= since and port is host.port())
+    return sum(frame[12:14] == b"\x08\x06" and frame[28:32] == bytes(4) and frame[41] == last_byte for frame in frames)
 
 
 def holders(world, address):
@@ -196,7 +196,7 @@ def test_backups_probe_once_for_an_address_that_their_master_then_announces(worl
         host.reload(group(advskew=10 * host.number, addresses=[VIP4, SECOND]))
     world.run(2)
     assert not any("unclaimed_addresses" in host.group() for host in hosts)
-    assert probes(world, began, SECOND) == 6 + 5
+    assert [probes(world, began, SECOND, host) for host in hosts[1:]] == [1] * 5
 
 
 def test_addresses_that_keep_coming_do_not_delay_the_earlier_ones(world):

@@ -190,6 +190,16 @@ def test_the_clients_of_a_stopped_load_balancer_are_served_within_3_s(world, mac
     assert world.until(lambda: client.server == "a") < 3
 
 
+def test_four_addresses_of_a_stopped_load_balancer_need_little_longer(world):
+    addresses = [f"10.77.0.{100 + number}" for number in range(4)]
+    hosts = world.add_hosts(2)
+    former = add_owner(world, *addresses)
+    start(hosts, *addresses)
+    world.run(10)
+    former.cut_power()
+    assert world.until(lambda: all(holders(hosts, address) for address in addresses)) < 4
+
+
 @pytest.mark.parametrize("after_s", [0.4, 1, 3])
 def test_a_failover_just_after_a_first_claim_does_not_wait_for_the_quiet_time(world, after_s):
     a, b = world.start_group(2, mac_address="Interface")

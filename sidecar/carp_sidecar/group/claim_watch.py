@@ -170,7 +170,8 @@ class ClaimWatch:
             self._probes.seek_contact()
         first = heapq.nsmallest(_MOST_PROBES_AT_ONCE, due, key=lambda one: due[one].unanswered)
         for address in first:
-            if self._probes.ask(address, Need.LOW) and self._probes.has_contact:
+            need = Need.NORMAL if due[address].steps < _EARLY_PROBES else Need.LOW
+            if self._probes.ask(address, need) and self._probes.has_contact:
                 due[address].unanswered += 1
 
     def _next_probe_at(self, claim: _Claim, now: float) -> float:
