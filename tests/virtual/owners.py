@@ -1,5 +1,7 @@
 """Machines that have an address of a group, and are no members."""
 
+CLAIM_CLOSED_S = 62
+"""After this time, even a host that hears no other is sure that its addresses are free."""
 _ARP = b"\x08\x06"
 _ARP_REPLY = b"\x00\x02"
 

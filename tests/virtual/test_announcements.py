@@ -6,6 +6,7 @@ from carp_common.kernel.frames import arp_request, gratuitous_arp_request
 from lab.hosts.arp_limit import MOST_ARP_FRAMES, busiest_second
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.client import OWN_ADDRESS
+from virtual.owners import CLAIM_CLOSED_S
 
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
 ARP = b"\x08\x06"
@@ -174,6 +175,7 @@ def test_a_gateway_learns_the_virtual_mac_after_a_master_with_that_of_its_interf
 
 def test_the_repetitions_get_each_address_through_a_switch_that_drops_the_excess(world):
     a, b = start(world, 2, [group(addresses=addresses(32), mac_address="Interface")])
+    world.run(CLAIM_CLOSED_S)
     began = world.now
     a.cut_power()
     world.run(5)

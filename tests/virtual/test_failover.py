@@ -7,6 +7,7 @@ import pytest
 
 from carp_sidecar.cli import main
 from lab.hosts.sidecar import VIP4, VIP6, group
+from virtual.owners import CLAIM_CLOSED_S
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "routers"
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
@@ -23,7 +24,8 @@ def test_a_lone_member_does_not_wait_for_the_dead_time(world):
     (a,) = world.add_hosts(1)
     a.configure(group(advertisement_interval="10s")).start()
     assert world.watch(0.4) == ["", "a"]
-    a.boot()  # Only the first start probes for the address.
+    world.run(CLAIM_CLOSED_S)
+    a.boot()
     assert world.watch(0.1) == ["", "a"]
 
 

@@ -8,7 +8,7 @@ from carp_common.status.notes import has_fault, notes_of
 from lab.hosts.arp_limit import MOST_ARP_FRAMES, busiest_second
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.kernel import Mood
-from virtual.owners import add_owner
+from virtual.owners import CLAIM_CLOSED_S, add_owner
 
 SECOND, THIRD = "10.77.0.101", "10.77.0.102"
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
@@ -156,7 +156,7 @@ def test_an_address_that_has_been_gone_for_long_is_probed_for_again(world):
 
 def test_the_addresses_of_a_host_that_ran_an_earlier_release_are_known(world):
     (a,) = world.start_group(1)
-    world.run(61)
+    world.run(CLAIM_CLOSED_S)
     a.stop()
     path = a.directory / "state" / "state.json"
     state = json.loads(path.read_text())

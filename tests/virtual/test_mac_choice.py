@@ -40,7 +40,7 @@ def test_a_udp_server_on_all_addresses_keeps_the_group_on_the_mac_of_the_interfa
 
 def test_a_new_group_asks_for_its_address_only_while_it_has_a_carrier(world, monkeypatch):
     (a,) = world.add_hosts(1)
-    a.configure(group(mac_address="Auto")).start()
+    a.configure(group(mac_address="Auto", take_used_addresses=True)).start()
     world.run(0.5)
     asked = []
     monkeypatch.setattr(a.daemon._runners["web"].sender.interface.prober, "ask_address", asked.append)

@@ -101,7 +101,8 @@ def test_another_key_and_a_former_nic_give_two_masters_and_no_backup(plane):
 
 
 def test_a_node_with_another_vhid_is_named_and_not_ready(plane):
-    plane.configure(plane.hosts[2], vhid=9, take_used_addresses=True)
+    for host, vhid in zip(plane.hosts, (1, 1, 9), strict=True):
+        plane.configure(host, vhid=vhid, take_used_addresses=True)
     plane.start()
     assert plane.shown() == ("a", "b", {"Down SplitBrain", "Attention Problem"})
     assert "c has VHID 9" in plane.run("status")[1]

@@ -27,7 +27,6 @@ _QUIET_S = 1.6
 """Together with the first round, an owner has almost the 2 s of RFC 5227 to answer."""
 _EARLY_PROBES = 3
 _EARLY_SPACING_S = 0.15
-_SPACING_S = 0.5
 _PROBES_TO_CLOSE = 9
 _OPEN_ON_BACKUP_S = 10.0
 """A master that a backup can hear has closed its own claim by then."""
@@ -72,8 +71,11 @@ class ClaimWatch:
         """Begin to watch new claims. ``is_served`` means that a member has answered for them."""
         now = self._group.now()
         for address in addresses:
-            if is_served:  # A stranger that keeps announcing must not keep this claim open.
-                self._claims.setdefault(address, _Claim(now, now + _OPEN_ON_BACKUP_S))
+            if is_served:
+                # If we gave it back before, the master has not taken that machine for an owner.
+                open_until = -math.inf if address in self._claims else now + _OPEN_ON_BACKUP_S
+                self._claims[address] = _Claim(now, open_until)
+                self._sender.release([address])
                 continue
             quiet_s = 0.0 if self._known.owner_of(address) else _QUIET_S
             due_at = now + _EARLY_SPACING_S
@@ -179,5 +181,5 @@ class ClaimWatch:
             return now + _EARLY_SPACING_S
         if math.isfinite(claim.open_until):
             # The announcements need the ARP budget of the second before them.
-            return max(now, claim.quiet_until) + _SPACING_S
+            return max(now, claim.quiet_until) + self._probes.pause_s() / 2
         return now + self._probes.pause_s() if now < claim.taken_at + _REBOOT_S else math.inf

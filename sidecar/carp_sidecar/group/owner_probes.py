@@ -99,7 +99,8 @@ class OwnerProbes:
         if not interface:
             return False
         fits = interface.sockets.arp_budget.allows(address, need, self._group.now())
-        if not (fits or must_leave or interface.listened > _FEW_ADDRESSES):
+        is_one_of_many = need is not Need.LOW and interface.listened > _FEW_ADDRESSES
+        if not (fits or must_leave or is_one_of_many):
             return False
         # MetalLB ignores a solicitation from "::", and a machine that is just testing the address
         # would give it up.
