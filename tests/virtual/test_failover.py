@@ -23,9 +23,9 @@ def test_the_best_of_three_that_start_together_is_the_only_master(world):
 def test_a_lone_member_does_not_wait_for_the_dead_time(world):
     (a,) = world.add_hosts(1)
     a.configure(group(advertisement_interval="10s")).start()
-    assert world.watch(0.4) == ["", "a"]
+    assert world.until(lambda: a.has(VIP4)) < 0.4
     world.run(CLAIM_CLOSED_S)
-    a.boot()
+    a.boot()  # Only the first start probes for the address.
     assert world.watch(0.1) == ["", "a"]
 
 
