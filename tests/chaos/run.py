@@ -62,7 +62,15 @@ from chaos.connections import plan as connections
 from chaos.connections.compare import play_all
 from chaos.plan import FAULTS, ROUNDS_OF_A_SCENE, Options, make_round, make_scenery
 from chaos.scene import Scene
-from chaos.sweep.cells import FAULTS_OF_SPREAD, OLD_MEMBERS, TRAITS, all_cells, spread_cells, write_cells
+from chaos.sweep.cells import (
+    FAULTS_OF_NEIGHBOR,
+    FAULTS_OF_SPREAD,
+    OLD_MEMBERS,
+    TRAITS,
+    all_cells,
+    spread_cells,
+    write_cells,
+)
 from chaos.sweep.run import sweep
 from chaos.writes import plan as writes
 from chaos.writes.compare import play_both
@@ -260,7 +268,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     mixed = {trait: f"member {name} runs the last release" for trait, name in OLD_MEMBERS.items()}
     for title, words in (
-        ("further faults", connections.FAULTS_OF_SWEEP | FAULTS_OF_SPREAD),
+        ("further faults", connections.FAULTS_OF_SWEEP | FAULTS_OF_SPREAD | FAULTS_OF_NEIGHBOR),
         ("traits", TRAITS | mixed),
         ("setups with writes", writes.SETUPS),
     ):

@@ -92,25 +92,26 @@ def test_the_clients_of_a_slow_owner_notice_nothing(world, mac, delay_s):
 
 
 @MACS
+@FAMILIES
 @pytest.mark.parametrize("count", [1, 2])
 @pytest.mark.parametrize("blocked_s", [2.2, 30, 50])
 @pytest.mark.sampled(3)
-def test_a_host_whose_port_forwards_late_gives_the_address_back(world, mac, count, blocked_s):
+def test_a_host_whose_port_forwards_late_gives_the_address_back(world, mac, address, count, blocked_s):
     hosts = world.add_hosts(count)
-    nas = add_owner(world, VIP4)
-    world.client()
+    nas = add_owner(world, address)
+    world.client(address)
     world.run(1.1)
     for host in hosts:
         host.cut()
-    start(hosts, mac_address=mac)
+    start(hosts, address, mac_address=mac)
     world.run(blocked_s)
     for host in hosts:
         host.heal()
-    world.run(1)
-    never_have(world, hosts, 20)
-    assert world.client().server == nas.name
+    world.run(1.5)
+    never_have(world, hosts, 20, address)
+    assert world.client(address).server == nas.name
     hosts[0].boot()
-    never_have(world, hosts, 5)
+    never_have(world, hosts, 5, address)
 
 
 @pytest.mark.parametrize("blocked_s", [2, 30])
@@ -198,6 +199,25 @@ def test_four_addresses_of_a_stopped_load_balancer_need_little_longer(world):
     world.run(10)
     former.cut_power()
     assert world.until(lambda: all(holders(hosts, address) for address in addresses)) < 4
+
+
+def test_a_backup_that_alone_knows_a_former_owner_stays_calm_beside_it_and_its_master(world):
+    a, b = world.add_hosts(2)
+    former = add_owner(world, VIP4)
+    start([b])
+    world.run(5)
+    b.stop()
+    former.cut()
+    start([a])
+    world.run(70)
+    b.start()
+    world.run(5)
+    former.heal()
+    b.boot()
+    world.run(70)
+    before = len(b.log())
+    world.run(20)
+    assert (holders([a, b]), b.log()[before:]) == ("a", "")
 
 
 @pytest.mark.parametrize("after_s", [0.4, 1, 3])

@@ -67,16 +67,16 @@ class ClaimWatch:
         self._claims: dict[str, _Claim] = {}
         self._timer: asyncio.TimerHandle | None = None
 
-    def open(self, addresses: Iterable[str], *, is_served: bool) -> None:
-        """Begin to watch new claims. ``is_served`` means that a member has answered for them."""
+    def follow(self, address: str, *, is_open: bool) -> None:
+        """Begin to watch an address for which a member has answered."""
+        now = self._group.now()
+        self._claims[address] = _Claim(now, now + _OPEN_ON_BACKUP_S if is_open else -math.inf)
+        self._sender.release([address])
+
+    def open(self, addresses: Iterable[str]) -> None:
+        """Begin to watch addresses for which nobody has answered."""
         now = self._group.now()
         for address in addresses:
-            if is_served:
-                # If we gave it back before, the master has not taken that machine for an owner.
-                open_until = -math.inf if address in self._claims else now + _OPEN_ON_BACKUP_S
-                self._claims[address] = _Claim(now, open_until)
-                self._sender.release([address])
-                continue
             quiet_s = 0.0 if self._known.owner_of(address) else _QUIET_S
             due_at = now + _EARLY_SPACING_S
             self._claims[address] = _Claim(now, now + BLOCKED_PORT_S, now + quiet_s, due_at)

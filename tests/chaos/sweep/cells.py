@@ -15,6 +15,13 @@ FAULTS_OF_SPREAD = {
     "flush": "a node loses the rules of kube-proxy for a while",
     "stale-proxy": "a node's kube-proxy does not learn that its pod was replaced",
 }
+FAULTS_OF_NEIGHBOR = {
+    "lost-frames": "a fifth of the members' frames is lost",
+    "late-port": "the members start behind switch ports that do not forward yet",
+    "slow-neighbor": "the neighbor answers ARP late",
+    "neighbor-reboots": "the neighbor is silent for a while",
+}
+"""In the setup ``neighbor``, the group has the address of another machine by mistake."""
 TRAITS = {
     "interface-mac": "the group uses the MAC of the interface, and not a virtual one",
     "preemption": "the best member takes the address back",
@@ -64,7 +71,7 @@ _LENGTHS_S = {
     **dict.fromkeys(_ONLY_LONG, (LONG_S,)),
     "flap": (SHORT_S,),
     "ten-flaps": (SHORT_S,),
-    "slow-port": (2.0,),
+    "slow-port": (30.0, 2.0),
     "uplink-down": (BLINK_S, SHORT_S, LONG_S),
     "link-down": (BLINK_S, SHORT_S, LONG_S),
 }
@@ -81,6 +88,13 @@ _COMMON_STEPS = (
     Step("ten-flaps", "master", SHORT_S),
 )
 """The virtual clock has no gateways, so they meet every fault on real kernels. Servers meet only these there."""
+_NEIGHBOR_STEPS = (
+    Step("lost-frames", "", 60.0),
+    Step("late-port", "", 2.0),
+    Step("late-port", "", 30.0),
+    Step("slow-neighbor", "", 0.4),
+    Step("neighbor-reboots", "", 6.0),
+)
 _MIXED_STEPS = (Step("handover"), Step("death"), Step("link-down", "master", SHORT_S), Step("flap", "master", SHORT_S))
 
 
@@ -117,6 +131,8 @@ def all_cells():
     cells = [_cell("virtual", "hosts", traits, step) for traits in _virtual_traits() for step in _virtual_steps()]
     for setting, traits in itertools.product(OWN_SETUPS | OWN_SETUPS_OF_CHECKS, _BESIDE_A_SETTING):
         cells += [_cell("virtual", "hosts", traits | {setting}, step) for step in (Step("handover"), *_COMMON_STEPS)]
+    for traits in (), ("interface-mac",), ("ipv6",), ("interface-mac", "ipv6"):
+        cells += [Cell("virtual", "neighbor", frozenset(traits), step) for step in _NEIGHBOR_STEPS]
     for step in _real_steps():
         for setup, traits in _REAL_SETUPS.items():
             if SETUPS[setup].gateway or step in _COMMON_STEPS:

@@ -37,7 +37,7 @@ IRRELEVANT = {
     "interface_pattern": "It is another way to name the interface.",
     "advskew": "It is another way to write the priority.",
     "lone_unicast": "It only chooses between the two MACs, which the traits cover.",
-    "take_used_addresses": "It only skips the probes before the first claim, and no fault happens that early.",
+    "take_used_addresses": "It only skips the probes before the first claim, which the setup `neighbor` is about.",
     "version": "Only the status reads it.",
     "rules": "The master adds and removes them together with its routes.",
     "authentication.key_file": _ONLY_KEYS,

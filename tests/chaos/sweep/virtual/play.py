@@ -6,6 +6,7 @@ from pathlib import Path
 
 from chaos.sweep.cells import AFTER_S
 from chaos.sweep.costs import PHASES
+from chaos.sweep.virtual import neighbor
 from chaos.sweep.virtual.clients import Clients
 from chaos.sweep.virtual.faults import Faults
 from chaos.sweep.virtual.site import Site
@@ -18,6 +19,8 @@ _WATCH_S = 22.0
 
 def play(cell, number):
     """Return the costs of the play with this number, and the log of each member."""
+    if cell.setup == "neighbor":
+        return neighbor.play(cell, number)
     with running_site(cell, number) as site:
         return play_fault(site, cell, number)
 

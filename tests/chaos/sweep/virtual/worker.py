@@ -14,6 +14,7 @@ from pathlib import Path
 
 from chaos.sweep.cells import named
 from chaos.sweep.store import Store
+from chaos.sweep.virtual import neighbor
 from chaos.sweep.virtual.play import play_fault, running_site
 
 
@@ -21,7 +22,11 @@ def main(folder, *names):
     store = Store(Path(folder))
     alike = defaultdict(list)
     for cell in named(names):
-        alike[len(store.plays(cell)), cell.traits, cell.has_advert_network].append(cell)
+        number = len(store.plays(cell))
+        if cell.setup == "neighbor":  # Its faults begin before the members start.
+            store.add(cell, number, *neighbor.play(cell, number))
+        else:
+            alike[number, cell.traits, cell.has_advert_network].append(cell)
     for (number, *_), cells in alike.items():
         with running_site(cells[0], number) as site, tempfile.TemporaryDirectory() as backup:
             shutil.copytree(site.world.directory, backup, dirs_exist_ok=True)
