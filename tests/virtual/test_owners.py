@@ -114,6 +114,21 @@ def test_a_host_whose_port_forwards_late_gives_the_address_back(world, mac, addr
     never_have(world, hosts, 5, address)
 
 
+def test_adverts_over_another_cable_do_not_show_that_the_port_forwards(world):
+    cable = world.add_segment()
+    hosts = world.add_hosts(2)
+    add_owner(world, VIP4)
+    for host in hosts:
+        host.plug_in(cable, "eth1", f"10.78.0.{host.number}/24")
+        host.cut()
+    start(hosts, advert_interface="eth1")
+    world.run(30)
+    for host in hosts:
+        host.heal()
+    world.run(3)
+    never_have(world, hosts, 20)
+
+
 @pytest.mark.parametrize("blocked_s", [2, 30])
 def test_the_silence_behind_a_port_that_blocks_after_a_new_carrier_does_not_count(world, blocked_s):
     (a,) = hosts = world.add_hosts(1)

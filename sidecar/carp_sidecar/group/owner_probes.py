@@ -47,7 +47,14 @@ class OwnerProbes:
         if interface and interface.contact_probe.successes > self._gateway_answers:
             return True
         has_waited = self._group.now() > self._up_since + BLOCKED_PORT_S
-        return self._has_contact or has_waited or self._group.engine.master is not None
+        follows_master = self._group.engine.master is not None and self._hears_members_here
+        return self._has_contact or has_waited or follows_master
+
+    @property
+    def _hears_members_here(self) -> bool:
+        """An advert that arrives over a cable of its own says nothing about the clients' port."""
+        desired = self._group.desired
+        return desired is not None and desired.advert_link.index == desired.link.index
 
     def set_carrier(self, *, is_up: bool) -> None:
         """Say whether the interface has a carrier. A port may block after it has lost that."""
@@ -63,7 +70,7 @@ class OwnerProbes:
 
     def member_heard(self, mac: str) -> None:
         """Record the MAC of a member."""
-        self.host_heard()
+        self._has_contact |= self._hears_members_here
         self._member_macs[mac] = None
         if len(self._member_macs) > MAX_MACS:
             del self._member_macs[next(iter(self._member_macs))]
