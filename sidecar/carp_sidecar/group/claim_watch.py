@@ -143,13 +143,14 @@ class ClaimWatch:
     def _step(self, due_at: float) -> None:
         now = max(due_at, self._group.now())
         is_following = self._group.engine.master and not self._group.engine.state.holds_addresses
+        trusts_master = is_following and self._probes.has_contact
         watched = self._watched()
         for address, claim in watched.items():
-            if is_following:
+            if trusts_master:
                 claim.open_until = min(claim.open_until, now + _OPEN_ON_BACKUP_S)
             if now >= claim.open_until or claim.unanswered >= _PROBES_TO_CLOSE:
                 claim.open_until = -math.inf
-            if is_following or math.isinf(claim.open_until):
+            if trusts_master or math.isinf(claim.open_until):
                 self._known.settle([address])
         ended = [
             address
