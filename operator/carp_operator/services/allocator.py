@@ -135,14 +135,18 @@ class AddressAllocator:
         return pool is not None and pool.shares_across_namespaces
 
     def is_taken(self, address: Address) -> bool:
-        """Return whether the address is assigned, reserved, or in use by another machine."""
+        """Return whether the address is assigned or reserved."""
         pools = self.pools
         is_reserved = address in self.reserved or address in pools.for_api or address in self.kept
-        return address in self.users or is_reserved or address in pools.skipped
+        return address in self.users or is_reserved
 
-    def is_free(self, address: Address) -> bool:
+    def is_available(self, address: Address) -> bool:
         """Return whether the address is unassigned, unreserved and in no Service's externalIPs."""
         return not self.is_taken(address) and address not in self._external
+
+    def is_free(self, address: Address) -> bool:
+        """Return whether the address is available, and has not been seen on another machine."""
+        return self.is_available(address) and address not in self.pools.skipped
 
     def blocked_by_external_ips(self) -> Iterator[tuple[Address, Service]]:
         """Yield each address that would be free without the externalIPs of a Service."""

@@ -16,7 +16,7 @@ from carp_operator.services.addresses import assign
 from carp_operator.services.inventory import collect_pools
 from carp_operator.services.ownership import own_groups
 from carp_operator.services.pools import Pools
-from carp_operator.services.probes import read_results
+from carp_operator.services.probes import Probes
 from carp_operator.services.records import AddressRecords
 from carp_operator.services.renumbering import follow_prefixes
 from carp_operator.services.statuses import status_write
@@ -27,7 +27,7 @@ def preview_pools(world: World, records: AddressRecords) -> Pools:
     """Return the pools and their used addresses, as an operator sees them after its start."""
     generated = own_groups(world, ())
     subnets = Subnets(world.carp_nodes.values())
-    return collect_pools(world, generated, subnets, records, {}, read_results(world, generated))
+    return collect_pools(world, generated, subnets, records, {}, Probes().read(world, generated))
 
 
 def preview_reassignment(world: World, keys: Collection[str], now: float) -> dict[str, Service]:
@@ -47,7 +47,7 @@ def preview_reassignment(world: World, keys: Collection[str], now: float) -> dic
     results = {}
     for key in assignments.keys() & keys:
         service, assignment = world.services[key], assignments[key]
-        write = status_write(service, assignment, assignment.addresses, {}, format_time(now))
+        write = status_write(service, assignment, assignment.addresses, {}, {}, format_time(now))
         if write and write.condition:
             results[key] = replace(service, addresses=write.addresses, condition=write.condition)
     return results

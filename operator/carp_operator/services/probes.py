@@ -1,36 +1,51 @@
-"""Evaluates the probes with which the nodes test an address before they first claim it.
+"""Evaluates the probes with which the nodes test whether another machine has an address.
 
-A Service learns its address only when the master has found it free. Otherwise kube-proxy would
-intercept the cluster's own traffic for another machine, and DNS would publish the wrong address.
+A Service learns its address only when a master has found it free. Otherwise kube-proxy would intercept the
+cluster's own traffic for another machine, and DNS would publish the wrong address.
 
-If a machine answers, the pool lists the address in its status and skips it from then on. A single
-test would not do, because the machine may be rebooting at the next one. A Service that asks for the
-address waits for it instead.
+If a machine answers, the pool lists the address in its status, and prefers all others. A single
+test would not do, because the machine may be rebooting at the next one. While a Service finds no
+other address, the listed ones stay in generated groups, so the nodes keep probing for all of them
+and nothing has to be written. An address leaves the list when a master has claimed it.
+
+The nodes give an address back if its former owner answers again. Its Service then loses it too.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
+from itertools import dropwhile
 
+from carp_common.documents.group_entry import GroupEntry
+from carp_common.objects.group_report import GroupReport
 from carp_common.objects.pool import MAX_USED_ADDRESSES
 from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ServiceReason
+from carp_operator.api.service import Service
 from carp_operator.groups.world import World
 from carp_operator.services.pools import Address
+from carp_operator.services.records import AddressRecords
 from carp_operator.services.requests import AddressProblem
 
-_RESULT_TIMEOUT_S = 5.0
-"""How long a Service waits for the result. The probes take 0.3 s, but the agents may be down."""
+_OVERDUE_S = 5.0
+"""After this time without a result, a Service says what it waits for. The probes take 0.3 s."""
+
+_Versions = dict[str, list[str]]
+"""The addresses in each version of an entry, oldest first."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProbeResults:
     """What the nodes report about the addresses of the generated groups."""
 
-    claimed: Collection[Address]
+    claimed: AbstractSet[Address]
     """The addresses that a master has."""
     used: Mapping[Address, str]
     """The addresses that another machine has, each with its MAC."""
+    moving: Collection[Address]
+    """The addresses on their way to another group. The former group may be the one that answers."""
 
     def problems(self) -> dict[Address, AddressProblem]:
         """Return the message for the Service of each used address."""
@@ -43,58 +58,124 @@ class ProbeResults:
             for address, mac in self.used.items()
         }
 
+    def lost(self, service: Service, records: AddressRecords) -> dict[Address, AddressProblem]:
+        """Return the addresses that have to leave the status of the Service, with the reason.
 
-def read_results(world: World, groups: Mapping[str, CarpGroup]) -> ProbeResults:
-    """Collect the results from the reports of the nodes that are alive."""
-    claimed: set[str] = set()
-    used: dict[str, str] = {}
-    for name, node in sorted(world.carp_nodes.items()):
-        if not (node.sidecar_running and name in world.nodes and world.nodes[name].ready):
-            continue
-        for report in node.groups.values():
-            if not (report.unclaimed or report.state == "Master") or report.name not in groups:
+        A Service keeps an address that it has brought along from another load balancer, because
+        the machine that answers is probably that load balancer.
+        """
+        own = records.of(service)
+        return {
+            address: AddressProblem(
+                ServiceReason.ADDRESS_IN_USE,
+                f"it loses {address}, which is in use by {self.used[address]}, and gets another "
+                "address unless it asks for this one; update its clients and DNS records",
+            )
+            for address in service.addresses
+            if address in self.used and address not in self.moving
+            if address in own and own[address].is_probed
+        }
+
+
+class Probes:
+    """Follows the probes from plan to plan. Call ``read`` and then ``overdue`` in each."""
+
+    def __init__(self) -> None:
+        self._versions: dict[tuple[str, str], _Versions] = {}
+        """For each master and group, the versions from the one that the master runs.
+
+        While many Services are created, a master may never run the newest version of its entry.
+        """
+        self._moving: set[Address] = set()
+        self._deadlines: dict[Address, float] = {}
+
+    def read(self, world: World, groups: Mapping[str, CarpGroup]) -> ProbeResults:
+        """Collect the results from the reports of the nodes that are alive."""
+        reports: dict[str, list[GroupReport]] = {name: [] for name in groups}
+        claims: defaultdict[str, set[str]] = defaultdict(set)
+        before, self._versions = self._versions, {}
+        for name, node in sorted(world.carp_nodes.items()):
+            if not (node.sidecar_running and name in world.nodes and world.nodes[name].ready):
                 continue
-            used |= {address: mac for address, mac in report.unclaimed.items() if mac}
-            entry = node.spec_groups.get(report.name)
-            if report.state == "Master" and entry and entry["version"] == report.version:
-                claimed.update(one for one in entry["addresses"] if one not in report.unclaimed)
-    return ProbeResults(
-        set(read_addresses(claimed)),
-        {
+            for report in node.groups.values():
+                if not (report.unclaimed or report.state == "Master") or report.name not in groups:
+                    continue
+                reports[report.name].append(report)
+                if report.state == "Master" and (entry := node.spec_groups.get(report.name)):
+                    key = name, report.name
+                    self._versions[key] = _since(report.version, before.get(key, {}), entry)
+                    configured = self._versions[key].get(report.version, ())
+                    claims[report.name].update(set(configured) - report.unclaimed.keys())
+        # A report may still mention an address that has left its group.
+        claimed = {
+            address
+            for name, texts in claims.items()
+            for address in groups[name].addresses
+            if str(address) in texts
+        }
+        used = {
             address: mac
-            for text, mac in used.items()
+            for name, group in groups.items()
+            for text, mac in _used_addresses(reports[name]).items()
             for address in read_addresses([text])
-            if text not in claimed
-        },
-    )
+            if address in group.addresses and address not in claimed
+        }
+        listed = Counter(address for group in groups.values() for address in group.addresses)
+        self._moving = {
+            address
+            for address, count in listed.items()
+            if count > 1 or (address in self._moving and address not in claimed)
+        }
+        return ProbeResults(claimed, used, self._moving)
+
+    def overdue(
+        self, waiting: Mapping[Address, CarpGroup], now: float
+    ) -> dict[Address, AddressProblem]:
+        """Return the message for each address in ``waiting`` that has long had no result."""
+        self._deadlines = {
+            address: self._deadlines.get(address, now + _OVERDUE_S) for address in waiting
+        }
+        return {
+            address: AddressProblem(
+                ServiceReason.PROBING,
+                f"no master of CarpGroup {group.name} has reported whether {address} is free; "
+                f"run `kubectl carp status {group.name}` for the cause",
+            )
+            for address, group in waiting.items()
+            if now >= self._deadlines[address]
+        }
+
+    def again_in_s(self, now: float) -> float | None:
+        """Return the seconds until the next result is overdue, or None if no address waits."""
+        return min((end - now for end in self._deadlines.values() if end > now), default=None)
+
+
+def _since(running: str, versions: _Versions, entry: GroupEntry) -> _Versions:
+    """Return the version that a master runs and all newer ones, including that of ``entry``."""
+    newer = dict(dropwhile(lambda item: item[0] != running, versions.items())) or versions
+    return newer | {entry["version"]: entry["addresses"]}
+
+
+def _used_addresses(reports: Sequence[GroupReport]) -> dict[str, str]:
+    """Return the addresses of one group that another machine has, each with its MAC.
+
+    A backup learns later than its master that an address is free, so it cannot overrule the master.
+    """
+    masters = [report for report in reports if report.state == "Master"]
+    return {
+        address: mac
+        for report in reports
+        for address, mac in report.unclaimed.items()
+        if mac and all(address in master.unclaimed for master in masters)
+    }
 
 
 def skipped_addresses(pools: Iterable[CarpPool], results: ProbeResults) -> dict[Address, str]:
-    """Return the addresses that the pools no longer choose, each with the MAC that had it."""
+    """Return the addresses that the pools have seen in use, each with the MAC that had it."""
     skipped: dict[Address, str] = {}
     for pool in pools:
         if not pool.group.get("takeUsedAddresses"):
             known = {**pool.used_addresses, **results.used}
-            listed = [address for address in known if address in pool][:MAX_USED_ADDRESSES]
-            skipped |= {address: known[address] for address in listed}
+            listed = [one for one in known if one in pool and one not in results.claimed]
+            skipped |= {address: known[address] for address in listed[:MAX_USED_ADDRESSES]}
     return skipped
-
-
-class ProbeWait:
-    """Remembers since when each new address has been waiting for the result of its probes."""
-
-    def __init__(self) -> None:
-        self._deadlines: dict[Address, float] = {}
-
-    def pending(self, new: Iterable[Address], results: ProbeResults, now: float) -> set[Address]:
-        """Return those of the ``new`` addresses that their Services should not learn yet."""
-        self._deadlines = {
-            address: self._deadlines.get(address, now + _RESULT_TIMEOUT_S)
-            for address in new
-            if address not in results.claimed
-        }
-        return {address for address, deadline in self._deadlines.items() if now < deadline}
-
-    def again_in_s(self, now: float) -> float | None:
-        """Return the seconds until the next wait ends, or None if no address waits."""
-        return min((end - now for end in self._deadlines.values() if end > now), default=None)

@@ -50,6 +50,9 @@ class AddressRecord:
     too. They show which of the two has asked for a port of the other."""
     is_guest: bool = False
     """Whether a Service of another namespace had the address first."""
+    is_probed: bool = False
+    """Whether the Service got the address only after the nodes had found it free. It is false for
+    an address from another load balancer."""
 
 
 class AddressRecords:
@@ -156,8 +159,12 @@ class AddressRecords:
                 kept_until = before[address].kept_until if address in before else 0.0
                 ports = _port_names(service) if address in owners else frozenset()
                 is_guest = owners.get(address, service.namespace) != service.namespace
+                is_probed = address not in service.addresses or (
+                    address in before and before[address].is_probed
+                )
+                share = _short_key(service.share)
                 records[address, service.key] = AddressRecord(
-                    address, service.key, _short_key(service.share), kept_until, ports, is_guest
+                    address, service.key, share, kept_until, ports, is_guest, is_probed
                 )
         by_address: dict[Address, list[AddressRecord]] = {}
         for record in sorted(records.values(), key=lambda record: record.service):
@@ -206,6 +213,7 @@ def record_text(records: Iterable[AddressRecord], uid: str) -> str:
             kept_until=format_time(record.kept_until) if record.kept_until else "",
             ports=" ".join(sorted(record.ports)),
             role=_GUEST if record.is_guest else "",
+            probed=record.is_probed,
         )
         for record in records
     )
@@ -228,5 +236,5 @@ def _read_records(group: CarpGroup) -> Iterator[AddressRecord]:
             ports = frozenset(entry.ports.split())
             share = _short_key(entry.share)
             yield AddressRecord(
-                address, entry.service, share, kept_until, ports, entry.role == _GUEST
+                address, entry.service, share, kept_until, ports, entry.role == _GUEST, entry.probed
             )

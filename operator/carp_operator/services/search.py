@@ -1,10 +1,12 @@
 """Finds a free address in the CarpPools for a Service, or explains why there is none.
 
 A Service that is deleted and created again should get the same address. So the search tries its
-former address first, and then an address that is derived from its name.
+former address first, and then an address that is derived from its name. If only addresses of other
+machines are left, the Service waits for all of them (``probes.py``).
 """
 
 import hashlib
+from collections import defaultdict
 from collections.abc import Sequence
 from ipaddress import ip_address
 
@@ -37,6 +39,10 @@ class AddressSearch:
         """The pool names and IP versions for which no address is free."""
         self._free: dict[tuple[str, int], list[bytes]] = {}
         """For each small pool and IP version, the packed addresses that were last seen free."""
+        self._used: dict[tuple[str, int], list[Address]] = {}
+        """For each full pool and IP version, the addresses that only another machine blocks."""
+        self.awaited: defaultdict[str, list[Address]] = defaultdict(list)
+        """The addresses of other machines for which each Service waits, by its namespace/name."""
 
     def find(
         self, pools: Sequence[CarpPool], version: int, service: Service
@@ -45,7 +51,22 @@ class AddressSearch:
         for pool in pools:
             if address := self._find_in(pool, version, service):
                 return address
-        return self._explain(pools, version)
+        used = [address for pool in pools for address in self._used_in(pool, version)]
+        # A reassignment that finds no address is not tried again.
+        if not service.reassigned:
+            self.awaited[service.key] += used
+        return self._explain(pools, version, used)
+
+    def _used_in(self, pool: CarpPool, version: int) -> list[Address]:
+        key = pool.name, version
+        if key not in self._used:
+            ranges = self._pools.usable(pool, version)
+            self._used[key] = sorted(
+                address
+                for address in self._pools.skipped
+                if any(address in span for span in ranges) and self._allocator.is_available(address)
+            )
+        return self._used[key]
 
     def _find_in(self, pool: CarpPool, version: int, service: Service) -> Address | None:
         key = pool.name, version
@@ -104,8 +125,10 @@ class AddressSearch:
                 return address
         return None
 
-    def _explain(self, pools: Sequence[CarpPool], version: int) -> AddressProblem:
-        """Explain why none of these pools has a free address."""
+    def _explain(
+        self, pools: Sequence[CarpPool], version: int, used: Sequence[Address]
+    ) -> AddressProblem:
+        """Explain why none of these pools has a free address. Other machines have the ``used``."""
         with_family = [
             pool for pool in pools if any(span.version == version for span in pool.ranges)
         ]
@@ -128,7 +151,7 @@ class AddressSearch:
         )
         message += self._mention_reservation(with_family)
         message += self._mention_external_ips(with_family, version)
-        message += self._mention_skipped(with_family, version)
+        message += self._mention_used(used)
         return AddressProblem(ServiceReason.POOL_EXHAUSTED, message)
 
     def _explain_unusable(self, pools: Sequence[CarpPool], version: int) -> AddressProblem:
@@ -172,15 +195,14 @@ class AddressSearch:
                 return f". Service {service.key} blocks {address} with its externalIPs"
         return ""
 
-    def _mention_skipped(self, pools: Sequence[CarpPool], version: int) -> str:
-        """Return a suffix for a message if the pools skip addresses that other machines have."""
-        for address, mac in self._pools.skipped.items():
-            if address.version == version and any(address in pool for pool in pools):
-                return (
-                    ". It skips the addresses in its status.usedAddresses, such as "
-                    f"{address}, which {mac} had"
-                )
-        return ""
+    def _mention_used(self, used: Sequence[Address]) -> str:
+        """Return a suffix for a message if other machines have addresses of the pools."""
+        if not used:
+            return ""
+        first, *others = used
+        more = f", or one of {len(others)} more in status.usedAddresses" if others else ""
+        mac = self._pools.skipped[first]
+        return f". The Service waits for {first}, which is in use by {mac}{more}"
 
 
 def _followed_prefix(pool: CarpPool, version: int) -> bytes:

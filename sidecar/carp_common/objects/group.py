@@ -113,6 +113,7 @@ class ServiceRecord(Document, omit_defaults=True):
     kept_until: str = ""
     ports: str = ""
     role: str = ""
+    probed: bool = False
 
 
 class ServiceRecords(Document):

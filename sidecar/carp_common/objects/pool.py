@@ -51,5 +51,5 @@ class PoolStatus(k8s.Status):
     """The number of Services that keep an address which was removed from the pool."""
     prefix: PrefixStatus = NO_PREFIX
     used_addresses: Annotated[tuple[UsedAddress, ...], at_most(MAX_USED_ADDRESSES), ATOMIC] = ()
-    """The addresses at which another machine has answered. A Service gets one only if it asks for
-    it. Remove an item to return its address to the pool."""
+    """The addresses at which another machine has answered. The nodes probe for one again if a
+    Service had it, asks for it, or finds no other. It leaves the list when it is free."""

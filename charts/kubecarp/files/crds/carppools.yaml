@@ -744,8 +744,8 @@ spec:
               usedAddresses:
                 type: array
                 maxItems: 256
-                description: The addresses at which another machine has answered. A Service gets one only if it asks for it.
-                  Remove an item to return its address to the pool.
+                description: The addresses at which another machine has answered. The nodes probe for one again if a Service
+                  had it, asks for it, or finds no other. It leaves the list when it is free.
                 x-kubernetes-list-type: atomic
                 items:
                   type: object

@@ -108,7 +108,7 @@ def render_pool(detail: PoolDetail) -> list[RenderableType]:
         *_prefix_facts(detail.pool),
         ("Assigned", assigned),
         *(
-            ("Skips", f"{address}, which {mac} had")
+            ("Avoids", f"{address}, which {mac} had")
             for address, mac in detail.pool.used_addresses.items()
         ),
         ("State", detail.state),

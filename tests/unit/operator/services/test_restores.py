@@ -136,9 +136,10 @@ def test_a_record_that_cannot_be_read_is_written_again(text):
     cluster.rest()
     annotations = cluster.objects[Kind.GROUP]["lan-1"]["metadata"]["annotations"]
     record, annotations[SERVICES_ANNOTATION] = annotations[SERVICES_ANNOTATION], text
+    without_origin = record.replace(',"probed":true', "")  # Only the record knew where the address came from.
     cluster.begin()
     cluster.rest()
-    assert cluster.objects[Kind.GROUP]["lan-1"]["metadata"]["annotations"][SERVICES_ANNOTATION] == record
+    assert cluster.objects[Kind.GROUP]["lan-1"]["metadata"]["annotations"][SERVICES_ANNOTATION] == without_origin
 
 
 def test_services_get_no_annotation_that_0_2_0_takes_for_a_typing_error(original):

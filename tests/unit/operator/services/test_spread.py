@@ -69,7 +69,8 @@ def test_switching_spread_changes_nothing_for_running_members(peers, members):
     cluster.service("web")
     cluster.rest()
     metadata = cluster.objects[Kind.GROUP]["lan-1"]["metadata"]
-    record = {SERVICES_ANNOTATION: metadata["annotations"][SERVICES_ANNOTATION]}
+    # Only the record knew where the address came from.
+    record = {SERVICES_ANNOTATION: metadata["annotations"][SERVICES_ANNOTATION].replace(',"probed":true', "")}
     metadata["annotations"] = {"note": "of a user"}
     cluster.begin()
     entries, first = cluster.entries("lan-1"), master(cluster)
