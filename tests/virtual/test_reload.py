@@ -4,6 +4,7 @@ import contextlib
 
 import pytest
 
+from carp_sidecar.health_checks import monitor
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK, Refused
 
@@ -236,6 +237,29 @@ def test_a_new_group_of_the_operator_starts_on_its_best_node_although_that_gets_
         for event in host.events
         if event.get("group") == new["name"] and "to" in event
     } == {"BACKUP"}
+
+
+@pytest.mark.parametrize("late_s", [0.6, 0.7])
+def test_a_new_group_of_the_operator_starts_as_soon_as_its_check_passes(world, monkeypatch, late_s):
+    async def connect(*_):
+        if not passes:
+            raise ConnectionRefusedError
+        return "connected"
+
+    passes = False
+    monkeypatch.setattr(monitor, "_tcp_socket", connect)
+    (a,) = world.add_hosts(1)
+    a.is_pod = True
+    a.configure(group("other", 2, addresses=[OTHER])).start()
+    world.run(5)
+    check = {"name": "port", "tcp_socket": {"port": 80}, "period": "100ms", "demotion": 254}
+    new = group(advskew=0, health_checks=[check])
+    a.reload(new, group("other", 2, addresses=[OTHER]))
+    world.run(late_s)
+    passes = True
+    world.until(lambda: not a.group(new["name"])["demotion"]["total"])
+    world.run(0.01)
+    assert a.group(new["name"])["state"] != "INIT"
 
 
 def test_a_host_whose_failing_check_is_renamed_does_not_preempt(world):

@@ -1,12 +1,13 @@
 """Evaluates the probes with which the nodes test whether another machine has an address.
 
-A Service learns its address only when a master has found it free. Otherwise kube-proxy would intercept the
-cluster's own traffic for another machine, and DNS would publish the wrong address.
+A Service learns its address only when the nodes have found it free. Otherwise kube-proxy would
+intercept the cluster's own traffic for another machine, and DNS would publish the wrong address.
+It does not wait for the first election of a new group, so kube-proxy gets ready meanwhile.
 
 If a machine answers, the pool lists the address in its status, and prefers all others. A single
 test would not do, because the machine may be rebooting at the next one. While a Service finds no
 other address, the listed ones stay in generated groups, so the nodes keep probing for all of them
-and nothing has to be written. An address leaves the list when a master has claimed it.
+and nothing has to be written. An address leaves the list when the nodes have found it free.
 
 The nodes give an address back if its former owner answers again. Its Service then loses it too.
 """
@@ -20,7 +21,7 @@ from itertools import dropwhile
 from carp_common.documents.group_entry import GroupEntry
 from carp_common.objects.group_report import GroupReport
 from carp_common.objects.pool import MAX_USED_ADDRESSES
-from carp_operator.api.group import CarpGroup, read_addresses
+from carp_operator.api.group import CarpGroup
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
@@ -41,7 +42,7 @@ class ProbeResults:
     """What the nodes report about the addresses of the generated groups."""
 
     claimed: AbstractSet[Address]
-    """The addresses that a master has."""
+    """The addresses that a master has, or that the members of a new group have found free."""
     used: Mapping[Address, str]
     """The addresses that another machine has, each with its MAC."""
     moving: Collection[Address]
@@ -82,7 +83,7 @@ class Probes:
 
     def __init__(self) -> None:
         self._versions: dict[tuple[str, str], _Versions] = {}
-        """For each master and group, the versions from the one that the master runs.
+        """For each node and group with a claim, the versions from the one that the node runs.
 
         While many Services are created, a master may never run the newest version of its entry.
         """
@@ -98,28 +99,26 @@ class Probes:
             if not (node.sidecar_running and name in world.nodes and world.nodes[name].ready):
                 continue
             for report in node.groups.values():
-                if not (report.unclaimed or report.state == "Master") or report.name not in groups:
+                has_claim = report.probed or report.state == "Master"
+                if not (has_claim or report.unclaimed) or report.name not in groups:
                     continue
                 reports[report.name].append(report)
-                if report.state == "Master" and (entry := node.spec_groups.get(report.name)):
+                if has_claim and (entry := node.spec_groups.get(report.name)):
                     key = name, report.name
                     self._versions[key] = _since(report.version, before.get(key, {}), entry)
                     configured = self._versions[key].get(report.version, ())
                     claims[report.name].update(set(configured) - report.unclaimed.keys())
         # A report may still mention an address that has left its group.
-        claimed = {
-            address
-            for name, texts in claims.items()
-            for address in groups[name].addresses
-            if str(address) in texts
-        }
-        used = {
-            address: mac
-            for name, group in groups.items()
-            for text, mac in _used_addresses(reports[name]).items()
-            for address in read_addresses([text])
-            if address in group.addresses and address not in claimed
-        }
+        claimed: set[Address] = set()
+        used: dict[Address, str] = {}
+        for name, group in groups.items():
+            macs = _used_addresses(reports[name])
+            for address in group.addresses:
+                if (text := str(address)) in macs:
+                    used[address] = macs[text]
+                elif text in claims[name]:
+                    claimed.add(address)
+        used = {address: mac for address, mac in used.items() if address not in claimed}
         listed = Counter(address for group in groups.values() for address in group.addresses)
         self._moving = {
             address
@@ -138,7 +137,7 @@ class Probes:
         return {
             address: AddressProblem(
                 ServiceReason.PROBING,
-                f"no master of CarpGroup {group.name} has reported whether {address} is free; "
+                f"no node of CarpGroup {group.name} has reported whether {address} is free; "
                 f"run `kubectl carp status {group.name}` for the cause",
             )
             for address, group in waiting.items()
@@ -151,7 +150,7 @@ class Probes:
 
 
 def _since(running: str, versions: _Versions, entry: GroupEntry) -> _Versions:
-    """Return the version that a master runs and all newer ones, including that of ``entry``."""
+    """Return the version that a node runs and all newer ones, including that of ``entry``."""
     newer = dict(dropwhile(lambda item: item[0] != running, versions.items())) or versions
     return newer | {entry["version"]: entry["addresses"]}
 

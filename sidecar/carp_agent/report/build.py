@@ -237,6 +237,7 @@ def _group(group: GroupStatus, previous: GroupReport | None, inputs: StatusInput
         for entry in group.get("unclaimed_addresses", ())
         if entry["mac"] or state == "Master"  # The probes of a backup would cost two more writes.
     ]
+    waits_to_start = state == "Init" and group["interface_state"] == "up"
     omits_master = state == "Backup" and name in inputs.omit_master_of
     master = None if omits_master else group["master"]
     other = group["other_owner"]
@@ -257,6 +258,7 @@ def _group(group: GroupStatus, previous: GroupReport | None, inputs: StatusInput
         parked=group["parked"],
         interface_mac=not group["virtual_mac"],
         unclaimed_addresses=tuple(unclaimed),
+        probed=waits_to_start and not group.get("unclaimed_addresses"),
         master=read(SeenMaster, master) if master else _EMPTY.master,
         masters_seen=None if omits_master else group["masters_seen"],
         transitions=group["transitions"],

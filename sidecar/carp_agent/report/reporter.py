@@ -27,6 +27,8 @@ from carp_agent.report.build import StatusInput, build_untrusted, unreadable_sta
 from carp_agent.report.gateways import Gateways
 from carp_agent.report.heartbeat import Heartbeat
 from carp_agent.report.pacing import Pacer, report_period_s
+from carp_agent.report.probe_wait import ProbeWait
+from carp_agent.report.status_changes import master_evidence
 from carp_agent.view.view_file import ViewStatus
 from carp_common.documents import schema
 from carp_common.objects.detour_report import NO_DETOUR, DetourReport
@@ -104,6 +106,7 @@ class Reporter:
         self._retry = RetryTimer(*_RETRY_S)
         self.pacer = Pacer(marks_pods=marks_pods)
         self._paced_until = 0.0
+        self._probe_wait = ProbeWait()
         self.document: SidecarStatus | None = None
         """The sidecar's own status. None before the first one, and while ``absent`` is set."""
         self.groups = frozenset[str]()
@@ -279,14 +282,20 @@ class Reporter:
         # pod that stops has little time for its last one.
         if not self.has_reported or self.absent:
             return 0.0
-        return self.pacer.report_at(
+        written = self._written or NodeStatus()
+        paced_until = self.pacer.report_at(
             self._latest,
-            self._written or NodeStatus(),
+            written,
             now,
             node=node.name,
             period_s=report_period_s(self.node_count, self._size_bytes),
             heartbeat_at=self._heartbeat_at,
         )
+        probed_at = self._probe_wait.until(self.document, now)
+        if probed_at <= now or self.has_new_unresponsive_hosts:
+            return paced_until
+        has_new_masters = master_evidence(self._latest) != master_evidence(written)
+        return paced_until if has_new_masters else max(paced_until, probed_at)
 
     def _with_heartbeat(self, node: CarpNode, time: str, now: float) -> Report:
         """Return the latest status as a report, with the time and the period of the heartbeat."""

@@ -37,7 +37,7 @@ def classify(
     their pods as not ready. With ``is_recent``, which says that ``written`` has only just been
     stored, the recovery of an avoided host is urgent.
     """
-    if _master_evidence(latest) != _master_evidence(written):
+    if master_evidence(latest) != master_evidence(written):
         return ChangeKind.MASTERS
     is_own = (
         (marks_pods and _dead_hosts(latest) != _dead_hosts(written))
@@ -49,7 +49,7 @@ def classify(
     return ChangeKind.OWN if is_own else ChangeKind.COMMON
 
 
-def _master_evidence(status: NodeStatus) -> tuple[object, ...]:
+def master_evidence(status: NodeStatus) -> tuple[object, ...]:
     """Return the parts of a status from which the operator determines the master of each group.
 
     They must cover everything that ``carp_operator.groups.status.masters`` reads.

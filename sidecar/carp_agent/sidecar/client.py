@@ -221,7 +221,7 @@ class StatusFollower:
             if line is None:
                 continue
             if "event" in line:
-                schedule.changed(now)
+                schedule.changed(now, line["event"])
             else:
                 # The status covers all earlier events, because the sidecar builds and sends it in
                 # one step.

@@ -16,6 +16,13 @@ _EVERY_S = 1.0
 
 A planned move of a group's addresses causes three changes in quick succession.
 """
+_PROBE_RESULTS = ("probed", "address-in-use")
+"""The events that allow another burst, because a Service waits for them.
+
+A new group has used up the burst by then.
+"""
+_REFILL_FACTOR = 25.0
+"""Those bursts are this multiple of the time apart that the last poll took."""
 _STOPPING_EVERY_S = 0.2
 """The rate limit while the pod stops. A sidecar that parks addresses says so for only 0.5 s."""
 _DEBOUNCE_S = 0.05
@@ -50,6 +57,10 @@ class RateLimiter:
         """Gain tokens at the higher rate of a stopping pod from now on."""
         self._every_s = _STOPPING_EVERY_S
 
+    def refill(self) -> None:
+        """Allow a full burst."""
+        self._tokens = self._burst
+
     def take(self, now: float) -> float:
         """Take a token and return 0, or return the seconds until one is available."""
         self._tokens = min(
@@ -71,9 +82,13 @@ class PollSchedule:
         self._first_change: float | None = None
         self._last_change = 0.0
         self._poll_at = math.inf
+        self._next_refill_at = 0.0
 
-    def changed(self, now: float) -> None:
-        """Record that the sidecar has announced a change."""
+    def changed(self, now: float, event: object = "") -> None:
+        """Record that the sidecar has announced a change with this event."""
+        if event in _PROBE_RESULTS and now >= self._next_refill_at:
+            self._limiter.refill()
+            self._next_refill_at = now + _REFILL_FACTOR * self._latency_s
         if self._first_change is None:
             self._first_change = now
         self._last_change = now

@@ -222,6 +222,8 @@ class GroupReport(Document):
     unclaimed_addresses: Annotated[tuple[UnclaimedAddress, ...], at_most(32)] = ()
     """The addresses that this node does not claim, because another machine has them. A master also
     lists those for which it is still probing."""
+    probed: bool = False
+    """True if this node has found all addresses free, but has not joined the election yet."""
     # An agent of 0.11.0 writes this field, and would repeat each report if the server dropped it.
     addresses: Annotated[tuple[_HeldAddress, ...], at_most(32), ONLY_FOR_BACKUPS] = ()
     master: SeenMaster = SeenMaster()

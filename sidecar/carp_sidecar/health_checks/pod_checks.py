@@ -8,6 +8,9 @@ to expect. A check that gets the expected answer *rests*, until one of these thi
 * ``RESTING_PERIOD_S`` has passed. This covers an agent that hangs or misses a change.
 * kube-proxy itself may be faulty. To notice that, one passing check of each phase never rests. If
   this *sentinel* is slow or gets another answer, all checks of its phase run at once.
+
+The agent may learn of a new pod up to a second before kube-proxy does. The check runs more often
+during that second, because the clients of a new Service wait for it.
 """
 
 import asyncio
@@ -19,6 +22,11 @@ from typing import NamedTuple
 from carp_sidecar.runtime.lateness import RunningTimer
 
 RESTING_PERIOD_S = 4.0
+_NEW_POD_S = 1.0
+"""kube-proxy updates its rules and its answers at most this often."""
+_NEW_POD_PERIOD_S = 0.05
+_MAX_NEW_PODS = 4
+"""With more new pods at once, all checks keep their period, so that they do not delay adverts."""
 _SLOW_S = 0.1
 _SPACING_S = 0.001
 """The time between the checks that one report wakes. Hundreds at once would delay the adverts."""
@@ -47,6 +55,8 @@ class PodChecks:
 
     def __init__(self) -> None:
         self._pods: LocalPods = {}
+        self._new_pods: dict[Address, float] = {}
+        """The addresses that have just got a pod, each with the time when kube-proxy has it too."""
         self._agreeing: dict[PodCheck, bool] = {}
         """The checks whose last answer was the expected one, with that answer."""
         self._sentinels: dict[float, PodCheck] = {}
@@ -69,6 +79,10 @@ class PodChecks:
 
     def expect(self, pods: LocalPods) -> None:
         """Replace the agent's report. Without an agent, it is empty."""
+        now = asyncio.get_running_loop().time()
+        gained = [one for one, has_pod in pods.items() if has_pod and not self._pods.get(one)]
+        recent = {one: due for one, due in self._new_pods.items() if due > now and pods.get(one)}
+        self._new_pods = recent | dict.fromkeys(gained, now + _NEW_POD_S)
         self._pods = pods
         changed = [
             check for check, had in self._agreeing.items() if self._expected(check) is not had
@@ -97,6 +111,14 @@ class PodChecks:
         self._agreeing[check] = has_pod
         if has_pod:
             self._sentinels.setdefault(check.phase, check)
+
+    def retry_at(self, check: PodCheck) -> float | None:
+        """Return when to repeat a check early, because kube-proxy is about to report a new pod."""
+        if check in self._agreeing or not 0 < len(self._new_pods) <= _MAX_NEW_PODS:
+            return None
+        due = asyncio.get_running_loop().time() + _NEW_POD_PERIOD_S
+        is_new = any(due < self._new_pods.get(address, 0.0) for address in check.addresses())
+        return due if is_new else None
 
     def may_rest(self, check: PodCheck) -> bool:
         """Return whether the next run of a check can wait for ``RESTING_PERIOD_S``."""

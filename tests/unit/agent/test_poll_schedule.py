@@ -80,3 +80,27 @@ def test_a_stopping_agent_polls_before_a_parking_sidecar_exits():
         pass
     limiter.hurry()
     assert 0 < limiter.take(100.0) < HANDOVER_LIMIT_S
+
+
+def test_the_result_of_a_probe_does_not_wait_for_the_rate_limit():
+    rhythm = answered()
+    for now in 101.0, 101.1, 101.2:
+        rhythm.changed(now)
+        assert rhythm.wait_s(now + 0.003) == 0.0
+        rhythm.answered(now + 0.005, 0.002)
+    rhythm.changed(101.3)
+    assert rhythm.wait_s(101.303) > 0.5
+    rhythm.changed(101.31, "probed")
+    assert rhythm.wait_s(101.313) == 0.0
+
+
+def test_a_stream_of_probes_leaves_a_slow_sidecar_most_of_its_time():
+    rhythm, polls = answered(took_s=0.04), 0
+    for step in range(1000):
+        now = 101.0 + step / 100
+        if step % 7 == 0:
+            rhythm.changed(now, "probed")
+        if rhythm.wait_s(now) == 0.0:
+            rhythm.answered(now, 0.04)
+            polls += 1
+    assert polls * 0.04 < 0.15 * 10

@@ -86,3 +86,50 @@ def test_the_agent_changes_the_reporter_only_through_its_methods():
         if isinstance(getattr(node, "ctx", None), ast.Store | ast.Del) and "reporter." in ast.unparse(node)
     ]
     assert writes == []
+
+
+PROBING = {"unclaimed_addresses": [{"address": "172.27.27.14", "mac": None}]}
+STARTING = {"state": "INIT", "master": None, "masters_seen": 0}
+
+
+def receive(reporter, now, *groups):
+    """Return the groups in the report that this status of the sidecar causes at once, if any."""
+    reporter.receive_untrusted(status_document(*groups))
+    if report := next_report(reporter, {}, now):
+        reporter.ended(report, None, now)
+    return report and write(report.status)["groups"]
+
+
+def test_a_master_reports_a_new_address_once_when_it_has_probed_for_it(reporter):
+    assert receive(reporter, 0.0, group_status(state="MASTER"))
+    assert not receive(reporter, 1.0, group_status(state="MASTER", version="v2", **PROBING))
+    (report,) = receive(reporter, 1.3, group_status(state="MASTER", version="v2"))
+    assert (report["version"], report.get("unclaimedAddresses")) == ("v2", None)
+
+
+def test_a_new_group_is_reported_once_when_its_first_election_is_over(reporter):
+    assert receive(reporter, 0.0) is not None
+    assert not receive(reporter, 1.0, group_status(**STARTING, **PROBING))
+    assert not receive(reporter, 1.3, group_status(master=None))
+    assert receive(reporter, 1.35, group_status(state="MASTER"))
+
+
+def test_a_member_that_waits_for_a_better_one_reports_that_it_has_probed(reporter):
+    assert receive(reporter, 0.0) is not None
+    assert not receive(reporter, 1.0, group_status(**STARTING, **PROBING))
+    assert receive(reporter, 1.3, group_status(**STARTING))[0]["probed"]
+    assert "probed" not in receive(reporter, 2.0, group_status(**STARTING, interface_state="missing"))[0]
+
+
+def test_a_probe_without_an_end_delays_the_report_only_briefly(reporter):
+    assert receive(reporter, 0.0) is not None
+    assert not receive(reporter, 1.0, group_status(**STARTING, **PROBING))
+    assert reporter.due < 2.0
+    assert "probed" not in receive(reporter, reporter.due, group_status(**STARTING, **PROBING))[0]
+
+
+def test_a_probe_does_not_delay_the_report_of_a_takeover(reporter):
+    assert receive(reporter, 0.0, group_status())
+    new = group_status("new", **STARTING, **PROBING)
+    assert not receive(reporter, 1.0, group_status(), new)
+    assert receive(reporter, 1.1, group_status(state="MASTER"), new)

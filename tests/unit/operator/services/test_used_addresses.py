@@ -239,6 +239,23 @@ def test_a_service_shows_no_address_without_a_result_of_the_probes_and_is_told(c
     assert cluster.said("web") == ("Assigned", FIRST)
 
 
+@pytest.mark.parametrize(
+    "reports, expected",
+    [
+        ([{}, {}], []),
+        ([{"probed": True}, {}], [FIRST]),
+        ([{"probed": True}, {"unclaimedAddresses": [{"address": FIRST, "mac": NAS}]}], []),
+    ],
+)
+def test_a_service_does_not_wait_for_the_first_election_of_its_group(reports, expected):
+    cluster = ServiceWorld(nodes="ab")
+    cluster.pool("lan", FIRST)
+    for agent, report in zip(cluster.agents.values(), reports, strict=True):
+        agent.seen["lan-1"] = {"state": "Init"} | report
+    cluster.service("web")
+    assert sorted(ever_shown(cluster, "web")) == expected
+
+
 def test_a_stream_of_new_services_does_not_delay_the_earlier_ones():
     cluster = ServiceWorld(nodes=["node-1"])
     cluster.pool("lan", "10.77.0.100-109")

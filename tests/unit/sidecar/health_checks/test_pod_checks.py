@@ -170,3 +170,22 @@ def test_a_phase_is_filled_before_the_next_is_used_and_a_stopped_group_makes_roo
     assert Counter(pod_checks.take_phase() for _ in range(70)) == {0: 32, 1 / 8: 32, 2 / 8: 6}
     pod_checks.release_phase(0)
     assert [pod_checks.take_phase(), pod_checks.take_phase()] == [0, 2 / 8]
+
+
+@pytest.mark.parametrize("late_s", [0.1, 0.3, 0.6, 0.85])
+async def test_a_new_pod_counts_as_soon_as_kube_proxy_has_learned_of_it_too(node, late_s):
+    node.agent_sees(node.with_pod | {1})
+    await asyncio.sleep(late_s)
+    node.with_pod.add(1)
+    await asyncio.sleep(0.06)
+    assert node.passing() == node.with_pod
+
+
+async def test_many_new_pods_cause_no_burst_of_requests(node):
+    node.with_pod.clear()
+    node.agent_sees(())
+    await asyncio.sleep(5)
+    node.asked.clear()
+    node.agent_sees(SERVICES)
+    await asyncio.sleep(1)
+    assert max(node.asked.values()) <= 3
