@@ -232,10 +232,12 @@ def _group(group: GroupStatus, previous: GroupReport | None, inputs: StatusInput
     demotion = read(Demotion, group["demotion"])
     if name not in inputs.unwritten:
         demotion = _without_outdated_demotion(demotion)
+    # The probes of a backup would cost two more writes. And before a member joins the election, it
+    # cannot tell its master from another machine.
     unclaimed = [
         UnclaimedAddress(entry["address"], entry["mac"] or "")
         for entry in group.get("unclaimed_addresses", ())
-        if entry["mac"] or state == "Master"  # The probes of a backup would cost two more writes.
+        if state == "Master" or (entry["mac"] and state != "Init")
     ]
     waits_to_start = state == "Init" and group["interface_state"] == "up"
     omits_master = state == "Backup" and name in inputs.omit_master_of
