@@ -39,7 +39,7 @@ def test_a_service_gets_an_address_that_a_group_has_and_lets_it_go(
     assert api.get(SERVICE, "web", "default")["status"]["loadBalancer"]["ingress"] == [{"ip": address, "ipMode": "VIP"}]
     told = api.wait(POOL, "lan", lambda one: one["status"]["assigned"] == 1, "counts it")
     assert (told["status"]["summary"], told["status"]["conditions"][0]["reason"]) == ("1/8", "Serving")
-    wait_ready(api, "lan-1")  # The Service has its address before the agents report, and each report causes a write.
+    wait_ready(api, "lan-1")  # The Service has its address before all agents report, and each report causes a write.
     assert operator.settle_fully() == operator.settle(), "nothing is written while nothing changes"
     counted = {
         state: operator.figures()[f'carp_operator_pool_addresses{{pool="lan",state="{state}"}}']

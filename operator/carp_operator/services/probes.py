@@ -29,6 +29,7 @@ from carp_operator.groups.world import World
 from carp_operator.services.pools import Address
 from carp_operator.services.records import AddressRecords
 from carp_operator.services.requests import AddressProblem
+from carp_operator.services.unserved_conditions import refused_write
 
 _OVERDUE_S = 5.0
 """After this time without a result, a Service says what it waits for. The probes take 0.3 s."""
@@ -135,11 +136,7 @@ class Probes:
             address: self._deadlines.get(address, now + _OVERDUE_S) for address in waiting
         }
         return {
-            address: AddressProblem(
-                ServiceReason.PROBING,
-                f"no node of CarpGroup {group.name} has reported whether {address} is free; "
-                f"run `kubectl carp status {group.name}` for the cause",
-            )
+            address: _why_no_result(address, group)
             for address, group in waiting.items()
             if now >= self._deadlines[address]
         }
@@ -147,6 +144,16 @@ class Probes:
     def again_in_s(self, now: float) -> float | None:
         """Return the seconds until the next result is overdue, or None if no address waits."""
         return min((end - now for end in self._deadlines.values() if end > now), default=None)
+
+
+def _why_no_result(address: Address, group: CarpGroup) -> AddressProblem:
+    if message := refused_write(group):
+        return AddressProblem(ServiceReason.WRITE_REFUSED, message)
+    return AddressProblem(
+        ServiceReason.PROBING,
+        f"no node of CarpGroup {group.name} has reported whether {address} is free; "
+        f"run `kubectl carp status {group.name}` for the cause",
+    )
 
 
 def _since(running: str, versions: _Versions, entry: GroupEntry) -> _Versions:

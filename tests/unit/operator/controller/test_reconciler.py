@@ -27,6 +27,7 @@ from carp_operator.groups.world import Changes, KeyRing
 from carp_operator.kube.api import Api, ApiError
 from carp_operator.metrics import Metrics
 from carp_operator.services.planner import ServicePlanner
+from carp_operator.services.probes import ProbeResults, Probes
 from carp_operator.services.unserved_conditions import plan_unserved
 from lab.fakes.manifests import carp_group
 from lab.kube.groups import INTERFACES
@@ -364,8 +365,12 @@ OURS = "/apis/kubecarp.io/v1alpha1"
 
 @pytest.fixture(autouse=True)
 def no_wait_for_probes(monkeypatch):
-    """These nodes have no agents, so a Service would learn its address only after the timeout."""
-    monkeypatch.setattr("carp_operator.services.probes._RESULT_TIMEOUT_S", 0.0)
+    """These nodes have no agents, so a Service would never learn its address."""
+
+    def all_free(_self, _world, groups):
+        return ProbeResults({address for group in groups.values() for address in group.addresses}, {}, ())
+
+    monkeypatch.setattr(Probes, "read", all_free)
 
 
 async def service_with_refused(path, status=403):
@@ -536,6 +541,15 @@ async def test_a_service_whose_group_gets_no_key_is_told_the_reason():
     group = with_outage(cache, outage)
     (write,) = plan_unserved(cache.world, (), dict.fromkeys(group.addresses, group), "2026-03-01T12:00:00Z")
     assert "lan-1 has no master, because the API server refuses to write the key" in write.condition.message
+
+
+async def test_a_new_service_whose_group_gets_no_key_waits_with_the_reason(monkeypatch):
+    monkeypatch.undo()
+    monkeypatch.setattr("carp_operator.services.probes._OVERDUE_S", 0.0)
+    _, cache, _ = await service_with_refused("/api/v1/namespaces/kubecarp-system/secrets/kubecarp-key-lan-1")
+    service = cache.world.services["default/web"]
+    assert (service.addresses, service.condition.reason) == ((), "WriteRefused")
+    assert "kubecarp-key-lan-1 cannot be written" in service.condition.message
 
 
 async def test_the_outage_of_a_group_is_written_to_its_service():
