@@ -96,7 +96,8 @@ def test_a_freebsd_backup_is_no_address_conflict(lab):
 @pytest.mark.slow
 def test_a_host_that_also_answers_the_probe_is_an_address_conflict(lab):
     with objector(lab, answers_probes=True):
-        found = beside_freebsd(lab).start().wait_for(lambda one: one["other_owner"], "reports the conflict")
+        member = beside_freebsd(lab, take_used_addresses=True).start()
+        found = member.wait_for(lambda one: one["other_owner"], "reports the conflict")
         assert found["other_owner"]["host"] == lab["a"].port().mac
 
 

@@ -133,7 +133,9 @@ class ClaimWatch:
         claim = self._claims.get(address)
         if not (claim and self._known.knows(address)):
             return
-        if self._probes.is_own(mac) or mac in self._probes.member_macs():
+        # We may not have heard yet of the master that answers from the virtual MAC.
+        ours = self._probes.member_macs() | {self._group.config.virtual_mac_address}
+        if mac in ours or self._probes.is_own(mac):
             return
         if self._group.now() < claim.open_until or mac == self._known.owner_of(address):
             for other in self._claims.values():  # The machine may have had more addresses.

@@ -79,8 +79,7 @@ class OwnerProbes:
         """Return the MACs from which a member may answer."""
         engine = self._group.engine
         macs = set(self._member_macs)
-        # Unicast adverts do not come from the virtual MAC.
-        if engine.master or engine.state.holds_addresses:
+        if engine.master:  # Unicast adverts do not come from the virtual MAC.
             macs.add(self._group.config.virtual_mac_address)
         if engine.strict:
             macs.update(peer.mac.hex(":") for peer in engine.strict.peers.values())
