@@ -10,6 +10,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from carp_sidecar.packets.arp_budget import ArpBudget
 from carp_sidecar.virtual_mac import mac_test
 from lab.traffic.clients import ROUTER, add_router
 
@@ -71,7 +72,7 @@ def mac_error(lab, monkeypatch):
         monkeypatch.setattr(mac_test, "default_gateway", lambda _interface: gateway)
 
         async def beside_other_work():
-            test = asyncio.create_task(mac_test.check_virtual_macs("eth0", lab["a"].address(), members))
+            test = asyncio.create_task(mac_test.check_virtual_macs("eth0", lab["a"].address(), members, ArpBudget()))
             while turn_s and not test.done():
                 time.sleep(turn_s)  # noqa: ASYNC251 - it has to hold up the loop
                 await asyncio.sleep(0)

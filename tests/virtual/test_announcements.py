@@ -1,5 +1,7 @@
 """How a master announces its addresses, and that it stays within the ARP limit of a switch."""
 
+from ipaddress import ip_address
+
 import pytest
 
 from carp_common.kernel.frames import arp_request, gratuitous_arp_request
@@ -10,10 +12,18 @@ from virtual.owners import CLAIM_CLOSED_S
 
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
 ARP = b"\x08\x06"
+BROADCAST = b"\xff" * 6
 
 
 def addresses(count):
-    return [f"10.77.0.{100 + number}" for number in range(count)]
+    return [str(ip_address(VIP4) + number) for number in range(count)]
+
+
+def in_groups(groups, count, mac):
+    return [
+        group(name=f"g{number}", vhid=number + 1, addresses=addresses(count)[number::groups], mac_address=mac)
+        for number in range(groups)
+    ]
 
 
 def start(world, members, groups):
@@ -44,6 +54,21 @@ def announcements(world, since, address=VIP4):
     return [round(at - times[0], 2) for at in times]
 
 
+def broadcasts(world, host, since, count):
+    """For each address, when a host has sent a frame from which all neighbors learn its MAC."""
+    times = {ip_address(address).packed: [] for address in addresses(count)}
+    for at, port, frame in world.lan.frames:
+        if at >= since and port is host.port() and frame[12:14] == ARP and frame[:6] == BROADCAST:
+            times.get(frame[28:32], []).append(at)
+    first = min(min(one) for one in times.values())
+    return [[at - first for at in one] for one in times.values()]
+
+
+def hand_over(_, host):
+    for name in host.states():
+        host.request("handover", group=name)
+
+
 def split(world, host):
     world.partition(host)
     world.run(2)
@@ -53,6 +78,7 @@ def split(world, host):
 EVENTS = {
     "death": lambda _, a: a.cut_power(),
     "stop": lambda _, a: a.stop(),
+    "handover": hand_over,
     "pause": lambda _, a: a.freeze(1),
     "short pause": lambda _, a: a.freeze(0.3),
     "split": split,
@@ -61,15 +87,10 @@ EVENTS = {
 
 @MACS
 @pytest.mark.parametrize("event", EVENTS)
-@pytest.mark.parametrize("members, groups, each", [(2, 1, 1), (2, 1, 4), (6, 1, 2), (6, 1, 4), (6, 4, 1)])
+@pytest.mark.parametrize("members, groups, each", [(2, 1, 1), (2, 1, 4), (6, 1, 2), (6, 1, 4), (6, 4, 1), (2, 5, 1), (2, 1, 10), (2, 10, 1)])
 def test_no_host_exceeds_the_limit_of_a_switch(world, mac, event, members, groups, each):
-    all_addresses = addresses(groups * each)
-    configured = [
-        group(name=f"g{number}", vhid=number + 1, addresses=all_addresses[number::groups], mac_address=mac)
-        for number in range(groups)
-    ]
-    a, *_ = start(world, members, configured)
-    clients = [world.client(address) for address in all_addresses]
+    a, *_ = start(world, members, in_groups(groups, groups * each, mac))
+    clients = [world.client(address) for address in addresses(groups * each)]
     world.run(2)
     began = world.now
     EVENTS[event](world, a)
@@ -184,3 +205,54 @@ def test_the_repetitions_get_each_address_through_a_switch_that_drops_the_excess
         if at > began and port is b.port() and frame[12:14] == ARP:
             seconds.setdefault(int(at - began), []).append(frame[31])
     assert {sender for senders in seconds.values() for sender in senders[:15]} >= set(range(100, 132))
+
+
+@MACS
+@pytest.mark.parametrize("groups, count", [(1, 1), (1, 3), (1, 4), (4, 4)])
+def test_each_of_four_addresses_is_told_three_times_just_after_a_handover(world, mac, groups, count):
+    """With 20 % loss, 3 of 360 entries are then stale. With two frames, 14 are."""
+    a, b = start(world, 2, in_groups(groups, count, mac))
+    began = world.now
+    hand_over(world, a)
+    world.run(0.1)
+    assert min(map(len, broadcasts(world, b, began, count))) >= 3
+
+
+@MACS
+@pytest.mark.parametrize("event", ["death", "handover"])
+@pytest.mark.parametrize("groups, count", [(1, 5), (1, 10), (10, 10)])
+def test_ten_addresses_are_announced_at_once_and_again_before_anything_optional(world, mac, event, groups, count):
+    a, b = start(world, 2, in_groups(groups, count, mac))
+    began = world.now
+    EVENTS[event](world, a)
+    world.run(20)
+    times = broadcasts(world, b, began, count)
+    assert max(one[0] for one in times) < 0.005
+    told_twice_s = max(one[1] for one in times)
+    assert told_twice_s < 1.1
+    assert min(one[3] for one in times) >= told_twice_s
+    replies = {frame[28:32] for at, _, frame in world.lan.frames if at > began and frame[:6] == BROADCAST and frame[21] == 2}
+    assert len(replies) == count
+
+
+@pytest.mark.parametrize("event", ["death", "handover"])
+@pytest.mark.parametrize("groups, count", [(1, 11), (1, 32), (32, 32), pytest.param(1, 500, marks=pytest.mark.slow)])
+def test_no_repetition_waits_if_the_limit_cannot_be_kept(world, event, groups, count):
+    a, b = start(world, 2, [one | {"interface": "eth0"} for one in in_groups(groups, count, "Interface")])
+    began = world.now
+    EVENTS[event](world, a)
+    world.run(4.5)
+    times = broadcasts(world, b, began, count)
+    assert {sum(at < 0.05 for at in one) for one in times} == {4}
+    assert {len(one) for one in times} == {9}
+
+
+def test_a_former_master_sends_no_announcement_that_was_waiting(world):
+    a, b = start(world, 2, in_groups(1, 10, "Interface"))
+    hand_over(world, a)
+    world.run(1.5)
+    hand_over(world, b)
+    world.run(0.1)
+    began = world.now
+    world.run(10)
+    assert not [frame for at, port, frame in world.lan.frames if at > began and port is b.port() and frame[12:14] == ARP and frame[31] >= 100]

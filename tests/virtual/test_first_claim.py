@@ -208,7 +208,7 @@ def test_addresses_that_keep_coming_do_not_delay_the_earlier_ones(world):
 
 
 @pytest.mark.parametrize("mac", ["Virtual", "Interface", "Auto"])
-@pytest.mark.parametrize("groups, each", [(1, 1), (1, 4), (4, 1)])
+@pytest.mark.parametrize("groups, each", [(1, 1), (1, 4), (4, 1), (1, 10), (10, 1)])
 def test_the_first_start_stays_within_the_arp_limit(world, mac, groups, each):
     addresses = [f"10.77.0.{100 + number}" for number in range(groups * each)]
     for host in world.add_hosts(2):

@@ -5,7 +5,7 @@ import contextlib
 import socket
 import struct
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import chain, islice, product
 from pathlib import Path
@@ -27,7 +27,6 @@ from carp_sidecar.clients.table import (
 )
 from carp_sidecar.clients.tasks import Tasks
 from carp_sidecar.runtime.timers import in_slices
-from carp_sidecar.virtual_mac.mac_test import gateway_replies
 
 _TRACKED_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 _OPEN_STATES = (conntrack.ESTABLISHED, conntrack.FIN_WAIT, conntrack.CLOSE_WAIT)
@@ -39,32 +38,36 @@ _ByAddress = dict[bytes, list[Record]]
 
 
 class KernelInspector(Inspector):
-    """The inspector of all groups. ``lacks`` returns the addresses that no interface has."""
+    """The inspector of all groups.
 
-    def __init__(self, lacks: Callable[[Collection[bytes]], list[bytes]]) -> None:
+    ``lacks`` returns the addresses that no interface has. ``reaches_gateway`` probes the default
+    gateway of the interface with that index.
+    """
+
+    def __init__(
+        self,
+        lacks: Callable[[Collection[bytes]], list[bytes]],
+        reaches_gateway: Callable[[int], Awaitable[bool]],
+    ) -> None:
         self._lacks = lacks
+        self._reaches_gateway = reaches_gateway
         self._loop = asyncio.get_running_loop()
         self._thread = ThreadPoolExecutor(1, "client-survey")
         self._tasks = Tasks("the search for existing connections")
         self._running = asyncio.Lock()
-        self._gateway_probes: dict[int, asyncio.Task[bool]] = {}
         self._sought: set[bytes] = set()
         self._next: asyncio.Future[_ByAddress | None] | None = None
 
     def close(self) -> None:
         """Stop all work."""
         self._tasks.cancel()
-        for probe in self._gateway_probes.values():
-            probe.cancel()
         self._thread.shutdown(wait=False, cancel_futures=True)
 
     def own_addresses(self, addresses: Collection[bytes], /) -> set[bytes]:
         return set(addresses).difference(self._lacks(addresses))
 
     async def reaches_gateway(self, link: int, /) -> bool:
-        if link not in self._gateway_probes or self._gateway_probes[link].done():
-            self._gateway_probes[link] = asyncio.create_task(gateway_replies(link))
-        return await asyncio.shield(self._gateway_probes[link])
+        return await self._reaches_gateway(link)
 
     async def reroute(self, addresses: Collection[bytes], link: int, /) -> None:
         if ipv6 := [address for address in addresses if len(address) == 16]:

@@ -15,14 +15,12 @@ from carp_common.kernel.frames import gratuitous_arp_request
 from carp_protocol.effects import State
 from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
-from carp_sidecar.packets.arp_budget import Need
+from carp_sidecar.packets.arp_budget import MOST_ADDRESSES, Need
 
 BLOCKED_PORT_S = 60.0
 """Spanning tree blocks a port for up to 50 s. After this time, a silent network is just empty."""
 MAX_MACS = 64
 _CONTACT_EVERY_S = 1.0
-_FEW_ADDRESSES = 10
-"""The probes for more addresses cannot stay within the ARP limit of a switch in any useful time."""
 _ANSWERS_PER_S = 5
 """An owner has to answer every member, and its own switch port may have a limit for ARP."""
 _LONGEST_PAUSE_S = 2.0
@@ -105,7 +103,7 @@ class OwnerProbes:
         if not interface:
             return False
         fits = interface.sockets.arp_budget.allows(address, need, self._group.now())
-        is_one_of_many = need is not Need.LOW and interface.listened > _FEW_ADDRESSES
+        is_one_of_many = need is not Need.LOW and interface.listened > MOST_ADDRESSES
         if not (fits or must_leave or is_one_of_many):
             return False
         # MetalLB ignores a solicitation from "::", and a machine that is just testing the address

@@ -8,20 +8,21 @@ carries frames from and to such a MAC. An ARP probe claims no address (RFC 5227)
 the MAC, so the test disturbs no other host.
 
 Both members may be guests of one hypervisor that filters only at its uplink. So we also probe the
-default gateway. Some routers ignore ARP probes, so a missing reply from the gateway fails the test
-only if it answers the same probe from the interface's own MAC.
+default gateway. Some routers ignore ARP probes, so we do that only if the gateway answers the same
+probe from the interface's own MAC. All probes wait for room in the interface's ``ArpBudget``.
 """
 
 import asyncio
 import contextlib
 import secrets
 import socket
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from threading import Thread
 
 from carp_common.kernel.frames import arp_request, mac_from_bytes
 from carp_common.kernel.routes import default_gateway
 from carp_sidecar.kernel.socket_options import attach, receive_mac, reply_filter
+from carp_sidecar.packets.arp_budget import ArpBudget
 from carp_sidecar.packets.probe import Responder
 
 NO_OTHER_MEMBER = "no other member was there to test virtual MACs with"
@@ -50,7 +51,7 @@ class _TestFailed(Exception):
     """Virtual MACs were not shown to work. The message says why."""
 
 
-async def check_virtual_macs(interface: str, own: str, responder: Responder) -> str:
+async def check_virtual_macs(interface: str, own: str, responder: Responder, budget: ArpBudget) -> str:
     """Return why groups on ``interface`` should not use virtual MACs, or ``""`` if they work.
 
     ``own`` is the host's IPv4 address on the interface. ``responder`` finds the other members.
@@ -64,8 +65,8 @@ async def check_virtual_macs(interface: str, own: str, responder: Responder) -> 
     except OSError as error:
         return f"virtual MACs cannot be tested here ({error.strerror})"
     try:
-        await _probe_members(interface, own, responder, sock, mac)
-        await _probe_gateway(interface, sock, mac)
+        await _probe_members(interface, own, responder, sock, mac, budget)
+        await _probe_gateway(interface, sock, mac, budget)
     except _TestFailed as failure:
         return str(failure)
     except OSError as error:  # The interface has just been removed.
@@ -76,24 +77,8 @@ async def check_virtual_macs(interface: str, own: str, responder: Responder) -> 
     return _PASSED
 
 
-async def gateway_replies(link: int) -> bool:
-    """Return whether the default gateway on the interface with this index answers an ARP probe."""
-    with contextlib.suppress(OSError):
-        interface = socket.if_indextoname(link)
-        if gateway := default_gateway(interface):
-            sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
-            try:
-                sock.bind((interface, _ETH_P_ARP))
-                own_mac = sock.getsockname()[4]
-                attach(sock, reply_filter(own_mac))
-                return await _any_replies({gateway}, sock, own_mac)
-            finally:
-                Thread(target=sock.close).start()
-    return False
-
-
 async def _probe_members(
-    interface: str, own: str, responder: Responder, sock: socket.socket, mac: bytes
+    interface: str, own: str, responder: Responder, sock: socket.socket, mac: bytes, budget: ArpBudget
 ) -> None:
     """Raise _TestFailed unless another member replies to an ARP probe from ``mac``."""
     members: set[str] = set()
@@ -105,38 +90,51 @@ async def _probe_members(
         has_found.set()
 
     with responder.finder(socket.if_nametoindex(interface), own, on_found) as search:
-        if not await _repeat_until(has_found, search):
+
+        async def search_once() -> None:
+            search()
+
+        if not await _repeat_until(has_found, search_once):
             raise _TestFailed(NO_OTHER_MEMBER)
         # The probes get rounds of their own, so that a member that was found late has time to
         # reply. The search goes on meanwhile.
-        if not await _any_replies(members, sock, mac, search):
+        if not await _any_replies(members, sock, mac, budget, search):
             raise _TestFailed(_NOT_CARRIED.format(min(members)))
 
 
-async def _probe_gateway(interface: str, sock: socket.socket, mac: bytes) -> None:
+async def _probe_gateway(interface: str, sock: socket.socket, mac: bytes, budget: ArpBudget) -> None:
     """Raise _TestFailed if the gateway replies to the interface's own MAC, but not to ``mac``."""
     gateway = default_gateway(interface)
-    if gateway is None or await _any_replies({gateway}, sock, mac):
+    if gateway is None:
         return
     own_mac = sock.getsockname()[4]
     attach(sock, reply_filter(own_mac))
-    if await _any_replies({gateway}, sock, own_mac):
+    if not await _any_replies({gateway}, sock, own_mac, budget):
+        return
+    attach(sock, reply_filter(mac))
+    if not await _any_replies({gateway}, sock, mac, budget):
         raise _TestFailed(_NOT_CARRIED.format(f"the gateway {gateway}"))
 
 
 async def _any_replies(
-    hosts: set[str], sock: socket.socket, mac: bytes, search: Callable[[], None] = lambda: None
+    hosts: set[str], sock: socket.socket, mac: bytes, budget: ArpBudget, search: Callable[[], None] = lambda: None
 ) -> bool:
     """Return whether one of ``hosts`` replies to an ARP probe from ``mac``.
 
     ``search`` is called in each round, and may add hosts for the next one.
     """
     has_replied = asyncio.Event()
+    loop = asyncio.get_running_loop()
 
-    def send_probes() -> None:
-        for host in hosts:
+    async def send_probes() -> None:
+        for host in list(hosts):
+            while not budget.allows_neighbor_probe(now := loop.time()):
+                if await _is_set_within(has_replied, budget.frees_at(now) - now):
+                    return
+            frame = arp_request(mac_from_bytes(mac), _NO_ADDRESS, host)
+            budget.count(frame, now)
             with contextlib.suppress(OSError):  # A filter of this host may drop the frame.
-                sock.send(arp_request(mac_from_bytes(mac), _NO_ADDRESS, host))
+                sock.send(frame)
         search()
 
     def read() -> None:
@@ -145,7 +143,6 @@ async def _any_replies(
                 if _is_probe_reply(sock.recv(_TARGET.stop), hosts, mac):
                     has_replied.set()
 
-    loop = asyncio.get_running_loop()
     loop.add_reader(sock, read)
     try:
         return await _repeat_until(has_replied, send_probes)
@@ -153,25 +150,29 @@ async def _any_replies(
         loop.remove_reader(sock)
 
 
-async def _repeat_until(done: asyncio.Event, action: Callable[[], None]) -> bool:
+async def _repeat_until(done: asyncio.Event, action: Callable[[], Awaitable[None]]) -> bool:
     """Call ``action`` once per round until ``done`` is set, and return whether it was."""
     for _ in range(_ROUNDS):
-        action()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_ROUND_S):
-                await done.wait()
-        # In a busy event loop, the reply and the timeout may come in the same iteration.
-        if done.is_set():
+        await action()
+        if await _is_set_within(done, _ROUND_S):
             return True
     return False
+
+
+async def _is_set_within(event: asyncio.Event, timeout_s: float) -> bool:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await event.wait()
+    # In a busy event loop, the reply and the timeout may come in the same iteration.
+    return event.is_set()
 
 
 def _is_probe_reply(reply: bytes, hosts: set[str], mac: bytes) -> bool:
     """Return whether an ARP reply answers our probe from ``mac``.
 
     Two other kinds of reply must be ignored. One answers the kernel's ordinary ARP requests, which
-    unlike probes have a sender address. The other is a late reply to the random MAC, which may
-    still be in the socket when we probe from the interface's own MAC.
+    unlike probes have a sender address. The other is a late reply to our other MAC, which may
+    still be in the socket.
     """
     if len(reply) < _TARGET.stop:
         return False
