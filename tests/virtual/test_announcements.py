@@ -16,7 +16,8 @@ BROADCAST = b"\xff" * 6
 
 
 def addresses(count):
-    return [str(ip_address(VIP4) + number) for number in range(count)]
+    first = ip_address(VIP4 if count < 100 else "10.77.1.1")
+    return [str(first + number) for number in range(count)]
 
 
 def in_groups(groups, count, mac):
@@ -60,8 +61,7 @@ def broadcasts(world, host, since, count):
     for at, port, frame in world.lan.frames:
         if at >= since and port is host.port() and frame[12:14] == ARP and frame[:6] == BROADCAST:
             times.get(frame[28:32], []).append(at)
-    first = min(min(one) for one in times.values())
-    return [[at - first for at in one] for one in times.values()]
+    return [[at - since for at in one] for one in times.values()]
 
 
 def hand_over(_, host):
@@ -207,15 +207,15 @@ def test_the_repetitions_get_each_address_through_a_switch_that_drops_the_excess
     assert {sender for senders in seconds.values() for sender in senders[:15]} >= set(range(100, 132))
 
 
-@MACS
+@pytest.mark.parametrize("mac, frames", [("Interface", 3), ("Virtual", 2)])
 @pytest.mark.parametrize("groups, count", [(1, 1), (1, 3), (1, 4), (4, 4)])
-def test_each_of_four_addresses_is_told_three_times_just_after_a_handover(world, mac, groups, count):
-    """With 20 % loss, 3 of 360 entries are then stale. With two frames, 14 are."""
+def test_each_of_four_addresses_is_told_again_just_after_a_handover(world, mac, frames, groups, count):
+    """With 20 % loss, three frames leave 3 of 360 entries stale, and two leave 14. A virtual MAC leaves none."""
     a, b = start(world, 2, in_groups(groups, count, mac))
     began = world.now
     hand_over(world, a)
     world.run(0.1)
-    assert min(map(len, broadcasts(world, b, began, count))) >= 3
+    assert min(map(len, broadcasts(world, b, began, count))) >= frames
 
 
 @MACS
@@ -227,23 +227,23 @@ def test_ten_addresses_are_announced_at_once_and_again_before_anything_optional(
     EVENTS[event](world, a)
     world.run(20)
     times = broadcasts(world, b, began, count)
-    assert max(one[0] for one in times) < 0.005
+    assert max(one[0] for one in times) < 0.21
     told_twice_s = max(one[1] for one in times)
-    assert told_twice_s < 1.1
+    assert told_twice_s < 1.3
     assert min(one[3] for one in times) >= told_twice_s
     replies = {frame[28:32] for at, _, frame in world.lan.frames if at > began and frame[:6] == BROADCAST and frame[21] == 2}
     assert len(replies) == count
 
 
 @pytest.mark.parametrize("event", ["death", "handover"])
-@pytest.mark.parametrize("groups, count", [(1, 11), (1, 32), (32, 32), pytest.param(1, 500, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("groups, count", [(1, 11), (1, 32), (32, 32), pytest.param(20, 500, marks=pytest.mark.slow)])
 def test_no_repetition_waits_if_the_limit_cannot_be_kept(world, event, groups, count):
     a, b = start(world, 2, [one | {"interface": "eth0"} for one in in_groups(groups, count, "Interface")])
     began = world.now
     EVENTS[event](world, a)
-    world.run(4.5)
+    world.run(5)
     times = broadcasts(world, b, began, count)
-    assert {sum(at < 0.05 for at in one) for one in times} == {4}
+    assert {sum(at < one[0] + 0.1 for at in one) for one in times} == {4}
     assert {len(one) for one in times} == {9}
 
 

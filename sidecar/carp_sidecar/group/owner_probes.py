@@ -102,7 +102,10 @@ class OwnerProbes:
         interface = self._sender.interface
         if not interface:
             return False
-        fits = interface.sockets.arp_budget.allows(address, need, self._group.now())
+        # A former owner may be back, so its probe must not wait behind our repetitions.
+        has_had_owner = self._group.services.store.addresses.owner_of(address)
+        budget_need = Need.NORMAL if has_had_owner else need
+        fits = interface.sockets.arp_budget.allows(address, budget_need, self._group.now())
         is_one_of_many = need is not Need.LOW and interface.listened > MOST_ADDRESSES
         if not (fits or must_leave or is_one_of_many):
             return False

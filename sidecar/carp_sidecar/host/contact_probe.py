@@ -18,7 +18,7 @@ from collections import deque
 from collections.abc import Callable
 
 from carp_common.kernel.routes import default_gateway
-from carp_sidecar.packets.arp_budget import ArpBudget
+from carp_sidecar.packets.arp_budget import ArpBudget, Need
 
 _MAX_CLIENTS = 8
 _ANSWER_S = 0.25
@@ -109,7 +109,7 @@ class ContactProbe:
     def _probe(self) -> None:
         now = self._loop.time()
         while self._unasked:
-            if ":" not in self._unasked[0] and not self._budget.allows_neighbor_probe(now):
+            if ":" not in self._unasked[0] and not self._budget.allows_neighbor_probe(Need.HIGH, now):
                 self._next_probe = self._loop.call_at(self._budget.frees_at(now), self._probe)
                 return
             self._probed_at = now

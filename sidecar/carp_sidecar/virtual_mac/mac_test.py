@@ -22,7 +22,7 @@ from threading import Thread
 from carp_common.kernel.frames import arp_request, mac_from_bytes
 from carp_common.kernel.routes import default_gateway
 from carp_sidecar.kernel.socket_options import attach, receive_mac, reply_filter
-from carp_sidecar.packets.arp_budget import ArpBudget
+from carp_sidecar.packets.arp_budget import ArpBudget, Need
 from carp_sidecar.packets.probe import Responder
 
 NO_OTHER_MEMBER = "no other member was there to test virtual MACs with"
@@ -128,7 +128,7 @@ async def _any_replies(
 
     async def send_probes() -> None:
         for host in list(hosts):
-            while not budget.allows_neighbor_probe(now := loop.time()):
+            while not budget.allows_neighbor_probe(Need.URGENT, now := loop.time()):
                 if await _is_set_within(has_replied, budget.frees_at(now) - now):
                     return
             frame = arp_request(mac_from_bytes(mac), _NO_ADDRESS, host)
