@@ -2,18 +2,24 @@
 
 import socket
 import time
+from contextlib import closing
 
 import pytest
 
+from carp_common.kernel.frames import gratuitous_arp_request
+from chaos.cable import Cable
+from chaos.watch import Watch
 from lab.hosts.arp_limit import MOST_ARP_FRAMES, busiest_second
 from lab.hosts.namespace import wait_until
 from lab.hosts.network import Lab
 from lab.hosts.sidecar import STEADY, VIP4, VIP6, Sidecar, group, wait_single_master
-from lab.traffic.capture import ETH_P_ARP, Capture
+from lab.traffic.capture import ETH_P_ARP, Capture, inject
+from lab.traffic.silent_clients import Clients, serve
 
 pytestmark = pytest.mark.needs("netns", "ip", "ping", "nft")
 
 GATEWAY = "10.77.0.200", "fd77::200"
+IGNORE_PROBES = "table arp router { chain input { type filter hook input priority 0; arp saddr ip 0.0.0.0 drop; }; }"
 INSIDE = "10.78.0.50"
 
 
@@ -35,6 +41,7 @@ def answers(lab, address, *options):
     "members, count, mac",
     [
         (2, 4, "Interface"),
+        (2, 10, "Virtual"),
         *(
             pytest.param(6, count, mac, marks=pytest.mark.acceptance)
             for count in (1, 4)
@@ -47,7 +54,7 @@ def test_a_handover_and_a_death_stay_within_the_arp_limit_of_a_switch(members, c
     with Lab.simple(members) as lab:
         use_client_as_gateway(lab)
         addresses = [f"10.77.0.{100 + number}" for number in range(count)]
-        sidecars = start(lab, "abcdef"[:members], addresses=addresses, mac_address=mac)
+        sidecars = start(lab, "abcdef"[:members], addresses=addresses, mac_address=mac, take_used_addresses=True)
         master = wait_single_master(sidecars)
         time.sleep(2.5)
         captures = [Capture(host.namespace, "eth0") for host in lab.members()]
@@ -61,6 +68,43 @@ def test_a_handover_and_a_death_stay_within_the_arp_limit_of_a_switch(members, c
             capture.stop()
     sent = [[one.time_s for one in wire.frames() if one.outgoing and one.ethertype == ETH_P_ARP] for wire in captures]
     assert count <= max(map(busiest_second, sent)) <= MOST_ARP_FRAMES
+
+
+@pytest.mark.parametrize("count", [1, *(pytest.param(count, marks=pytest.mark.acceptance) for count in (4, 10))])
+@pytest.mark.slow
+def test_a_router_that_ignores_probes_does_not_push_a_takeover_over_the_arp_limit(count):
+    with Lab.simple(2) as lab:
+        use_client_as_gateway(lab)
+        lab.client.namespace.run("nft", IGNORE_PROBES)
+        addresses = [f"10.77.0.{100 + number}" for number in range(count)]
+        sidecars = start(lab, addresses=addresses, take_used_addresses=True)
+        master = wait_single_master(sidecars)
+        (successor,) = (one for one in sidecars if one is not master)
+        with serve(lab["a"].namespace, "a"), serve(lab["b"].namespace, "b"), Clients(lab.client.namespace) as clients:
+            wait_until(lambda: answers(lab, VIP4), 10, "the address answers")
+            clients.connect(VIP4)
+            time.sleep(3)
+            with Capture(successor.host.namespace, "eth0") as capture:
+                lab.kill(master.host)
+                successor.wait_state("MASTER", 15)
+                time.sleep(3)
+    sent = [one.time_s for one in capture.frames() if one.outgoing and one.ethertype == ETH_P_ARP]
+    assert count <= busiest_second(sent) <= MOST_ARP_FRAMES
+
+
+def test_the_chaos_watch_does_not_count_the_copies_of_its_own_cable(lab):
+    host = lab["a"]
+    frame = gratuitous_arp_request(host.port().mac, VIP4)
+    with (
+        Watch(lab, lab.client, [], [host]) as watch,
+        closing(Cable(lab, host, lambda: [0.0, 0.0])),
+        Capture(lab["b"].namespace, "eth0") as neighbor,
+    ):
+        inject(host.namespace, "eth0", [frame] * 5)
+        inject(lab["b"].namespace, "eth0", [gratuitous_arp_request(lab["b"].port().mac, "10.77.0.101")] * 5)
+        time.sleep(0.3)
+    assert sum(one.data.startswith(frame) for one in neighbor.frames()) == 10
+    assert len(watch.arp_frames["a"]) == 5
 
 
 @pytest.mark.slow

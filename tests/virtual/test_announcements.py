@@ -21,8 +21,10 @@ def addresses(count):
 
 
 def in_groups(groups, count, mac):
+    """Groups whose addresses need no first claim, which has probes of its own."""
+    fields = {"mac_address": mac, "take_used_addresses": True}
     return [
-        group(name=f"g{number}", vhid=number + 1, addresses=addresses(count)[number::groups], mac_address=mac)
+        group(name=f"g{number}", vhid=number + 1, addresses=addresses(count)[number::groups], **fields)
         for number in range(groups)
     ]
 
@@ -87,7 +89,9 @@ EVENTS = {
 
 @MACS
 @pytest.mark.parametrize("event", EVENTS)
-@pytest.mark.parametrize("members, groups, each", [(2, 1, 1), (2, 1, 4), (6, 1, 2), (6, 1, 4), (6, 4, 1), (2, 5, 1), (2, 1, 10), (2, 10, 1)])
+@pytest.mark.parametrize(
+    "members, groups, each", [(2, 1, 1), (2, 1, 4), (6, 1, 2), (6, 1, 4), (6, 4, 1), (2, 5, 1), (2, 1, 10), (2, 10, 1)]
+)
 def test_no_host_exceeds_the_limit_of_a_switch(world, mac, event, members, groups, each):
     a, *_ = start(world, members, in_groups(groups, groups * each, mac))
     clients = [world.client(address) for address in addresses(groups * each)]
@@ -231,7 +235,9 @@ def test_ten_addresses_are_announced_at_once_and_again_before_anything_optional(
     told_twice_s = max(one[1] for one in times)
     assert told_twice_s < 1.3
     assert min(one[3] for one in times) >= told_twice_s
-    replies = {frame[28:32] for at, _, frame in world.lan.frames if at > began and frame[:6] == BROADCAST and frame[21] == 2}
+    replies = {
+        frame[28:32] for at, _, frame in world.lan.frames if at > began and frame[:6] == BROADCAST and frame[21] == 2
+    }
     assert len(replies) == count
 
 
@@ -255,4 +261,8 @@ def test_a_former_master_sends_no_announcement_that_was_waiting(world):
     world.run(0.1)
     began = world.now
     world.run(10)
-    assert not [frame for at, port, frame in world.lan.frames if at > began and port is b.port() and frame[12:14] == ARP and frame[31] >= 100]
+    assert not [
+        frame
+        for at, port, frame in world.lan.frames
+        if at > began and port is b.port() and frame[12:14] == ARP and frame[31] >= 100
+    ]

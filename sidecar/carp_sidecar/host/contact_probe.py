@@ -109,7 +109,9 @@ class ContactProbe:
     def _probe(self) -> None:
         now = self._loop.time()
         while self._unasked:
-            if ":" not in self._unasked[0] and not self._budget.allows_neighbor_probe(Need.HIGH, now):
+            if ":" not in self._unasked[0] and not self._budget.allows_neighbor_probe(
+                Need.HIGH, now
+            ):
                 self._next_probe = self._loop.call_at(self._budget.frees_at(now), self._probe)
                 return
             self._probed_at = now

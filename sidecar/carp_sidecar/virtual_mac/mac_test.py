@@ -51,7 +51,9 @@ class _TestFailed(Exception):
     """Virtual MACs were not shown to work. The message says why."""
 
 
-async def check_virtual_macs(interface: str, own: str, responder: Responder, budget: ArpBudget) -> str:
+async def check_virtual_macs(
+    interface: str, own: str, responder: Responder, budget: ArpBudget
+) -> str:
     """Return why groups on ``interface`` should not use virtual MACs, or ``""`` if they work.
 
     ``own`` is the host's IPv4 address on the interface. ``responder`` finds the other members.
@@ -78,7 +80,12 @@ async def check_virtual_macs(interface: str, own: str, responder: Responder, bud
 
 
 async def _probe_members(
-    interface: str, own: str, responder: Responder, sock: socket.socket, mac: bytes, budget: ArpBudget
+    interface: str,
+    own: str,
+    responder: Responder,
+    sock: socket.socket,
+    mac: bytes,
+    budget: ArpBudget,
 ) -> None:
     """Raise _TestFailed unless another member replies to an ARP probe from ``mac``."""
     members: set[str] = set()
@@ -102,7 +109,9 @@ async def _probe_members(
             raise _TestFailed(_NOT_CARRIED.format(min(members)))
 
 
-async def _probe_gateway(interface: str, sock: socket.socket, mac: bytes, budget: ArpBudget) -> None:
+async def _probe_gateway(
+    interface: str, sock: socket.socket, mac: bytes, budget: ArpBudget
+) -> None:
     """Raise _TestFailed if the gateway replies to the interface's own MAC, but not to ``mac``."""
     gateway = default_gateway(interface)
     if gateway is None:
@@ -117,7 +126,11 @@ async def _probe_gateway(interface: str, sock: socket.socket, mac: bytes, budget
 
 
 async def _any_replies(
-    hosts: set[str], sock: socket.socket, mac: bytes, budget: ArpBudget, search: Callable[[], None] = lambda: None
+    hosts: set[str],
+    sock: socket.socket,
+    mac: bytes,
+    budget: ArpBudget,
+    search: Callable[[], None] = lambda: None,
 ) -> bool:
     """Return whether one of ``hosts`` replies to an ARP probe from ``mac``.
 
