@@ -4,6 +4,7 @@ import pytest
 
 from carp_sidecar.demo.simulated.network import Impairments
 from lab.hosts.sidecar import VIP4, VIP6, group
+from virtual.owners import CLAIM_CLOSED_S
 
 LEAVES = {
     "handover": lambda host: host.request("handover", group="web"),
@@ -115,6 +116,7 @@ def test_equal_compatible_masters_part_without_loss(world, mac, addresses, first
         settings = {"advertisement_interval": "1s", "mac_address": mac, "authentication": authentication}
         host.configure(group(advskew=0, addresses=addresses, **settings))
     _, b = world.start_in_order(*hosts)
+    world.run(CLAIM_CLOSED_S)
     for _ in range(3):  # The pauses of a tie are random.
         world.partition(b)
         world.run(5)
