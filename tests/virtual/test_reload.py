@@ -4,6 +4,7 @@ import contextlib
 
 import pytest
 
+from carp_sidecar.group.runner import GroupRunner
 from carp_sidecar.health_checks import monitor
 from lab.hosts.sidecar import VIP4, VIP6, group
 from virtual.host import CHECK, Refused
@@ -237,6 +238,28 @@ def test_a_new_group_of_the_operator_starts_on_its_best_node_although_that_gets_
         for event in host.events
         if event.get("group") == new["name"] and "to" in event
     } == {"BACKUP"}
+
+
+def test_a_new_group_shows_a_source_only_with_its_probes_so_that_the_agent_can_tell_their_end(world, monkeypatch):
+    def start(runner, *arguments):
+        note()
+        real_start(runner, *arguments)
+        note()
+
+    def note():
+        status = a.group(new["name"])
+        seen.append((status["state"], bool(status["source"]), "unclaimed_addresses" in status))
+
+    (a,) = world.add_hosts(1)
+    a.is_pod = True
+    a.configure(group("other", 2, addresses=[OTHER])).start()
+    world.run(5)
+    seen, real_start, new = [], GroupRunner.start, group(advskew=16)
+    monkeypatch.setattr(GroupRunner, "start", start)
+    a.reload(new, group("other", 2, addresses=[OTHER]))
+    world.run(0.6)
+    note()
+    assert (seen[0], seen[1][2], seen[2]) == (("INIT", False, False), True, ("INIT", True, False))
 
 
 @pytest.mark.parametrize("late_s", [0.6, 0.7])

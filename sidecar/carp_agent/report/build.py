@@ -239,7 +239,8 @@ def _group(group: GroupStatus, previous: GroupReport | None, inputs: StatusInput
         for entry in group.get("unclaimed_addresses", ())
         if state == "Master" or (entry["mac"] and state != "Init")
     ]
-    waits_to_start = state == "Init" and group["interface_state"] == "up"
+    # A group that the sidecar has yet to set up lists no probes either, but it has no source.
+    waits_to_start = state == "Init" and group["interface_state"] == "up" and bool(source)
     omits_master = state == "Backup" and name in inputs.omit_master_of
     master = None if omits_master else group["master"]
     other = group["other_owner"]
