@@ -7,6 +7,7 @@ import pytest
 
 from carp_common.status.notes import has_fault, notes_of
 from lab.hosts.sidecar import VIP4, VIP6, group
+from virtual.kernel import Mood
 from virtual.owners import add_owner, announcements, delay_answers
 
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
@@ -233,6 +234,15 @@ def test_a_backup_that_alone_knows_a_former_owner_stays_calm_beside_it_and_its_m
     before = len(b.log())
     world.run(20)
     assert (holders([a, b]), b.log()[before:]) == ("a", "")
+
+
+@MACS
+def test_a_member_that_has_not_started_yet_does_not_take_its_master_for_an_owner(world, mac):
+    a, b = hosts = world.add_hosts(2)
+    b.kernel.mood = Mood.SLOW
+    start(hosts, mac_address=mac)
+    world.run(10)
+    assert (holders(hosts), "is in use by" in a.log() + b.log()) == ("a", False)
 
 
 @pytest.mark.parametrize("after_s", [0.4, 1, 3])
