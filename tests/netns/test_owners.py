@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from carp_common.kernel.frames import arp_request
+from carp_common.kernel.frames import arp_request, members_arp_probe
 from lab.hosts.draining import wait_in_ruleset
 from lab.hosts.namespace import wait_until
 from lab.hosts.saved_rules import boot_with_rules_of
@@ -56,10 +56,10 @@ def test_an_owner_that_tests_its_ipv6_address_after_a_reboot_gets_it_back(lab, v
 
 
 def test_only_the_former_owner_gets_no_answer_when_it_tests_an_ipv4_address(lab):
-    def is_answered(host):
+    def is_answered(host, probe=None):
         with host.namespace.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ARP)) as wire:
             wire.bind(("eth0", ETH_P_ARP))
-            wire.send(arp_request(host.port().mac, "0.0.0.0", VIP4))
+            wire.send(probe or arp_request(host.port().mac, "0.0.0.0", VIP4))
             time.sleep(0.5)
             frames = []
             while select.select([wire], [], [], 0)[0]:
@@ -71,6 +71,7 @@ def test_only_the_former_owner_gets_no_answer_when_it_tests_an_ipv4_address(lab)
     member.wait_state("MASTER")
     assert reached_mac(lab, VIP4) != lab["b"].port().mac
     assert (is_answered(lab["b"]), is_answered(lab.client)) == (False, True)
+    assert is_answered(lab["b"], members_arp_probe(lab["b"].port().mac, VIP4)), "it may have become a member"
     lab["b"].namespace.ip(f"addr add {VIP4}/24 dev eth0")
     wait_in_use(member, lab["b"])
     assert reached_mac(lab, VIP4) == lab["b"].port().mac

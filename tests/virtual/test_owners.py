@@ -252,5 +252,60 @@ def test_a_failover_just_after_a_first_claim_does_not_wait_for_the_quiet_time(wo
     for host in a, b:
         host.reload(group(advskew=host.number, mac_address="Interface", addresses=[VIP4, second]))
     world.run(after_s)
+    client = world.client(second)
+    world.run(0.01)
+    assert client.server == "a"
     a.cut_power()
-    assert world.until(lambda: b.has(second)) < 0.7
+    assert world.until(lambda: client.server == "b") < 0.3
+
+
+@MACS
+@FAMILIES
+@pytest.mark.parametrize("setup", ["alone", "second address", "sync group"])
+@pytest.mark.sampled(3)
+def test_a_backup_that_never_saw_the_owner_gives_the_address_back_with_its_master(world, mac, address, setup):
+    def start_with_setup(host):
+        common = {"advskew": 50 * host.number, "mac_address": mac}
+        groups = [group(addresses=[address, *["10.77.0.101"] * (setup == "second address")], **common)]
+        if setup == "sync group":
+            groups = [
+                one | {"sync_group": "s"} for one in (*groups, group("two", 2, addresses=["10.77.0.101"], **common))
+            ]
+        host.configure(*groups).start()
+
+    a, b = hosts = world.add_hosts(2)
+    nas = add_owner(world, address)
+    start_with_setup(a)
+    world.run(10)
+    nas.cut()
+    world.run(10)
+    start_with_setup(b)
+    world.run(30)
+    nas.heal()
+    world.run(2)
+    never_have(world, hosts, 10, address)
+    a.cut_power()
+    never_have(world, [b], 10, address)
+
+
+def test_a_former_owner_that_has_become_a_member_is_no_owner_any_more(world):
+    (a,) = world.add_hosts(1)
+    former = add_owner(world, VIP4)
+    start([a], mac_address="Interface")
+    world.run(5)
+    former.cut_power()
+    world.run(10)
+    former.configure(group(advskew=200, mac_address="Interface")).boot()
+    world.run(5)
+    assert json.loads((a.directory / "state/state.json").read_text())["owners"] == {}
+
+
+def test_a_removed_address_is_not_announced_while_its_successor_is_quiet(world):
+    a, b = world.start_group(2)
+    a.cut_power()
+    world.run(0.7)
+    b.reload(group(advskew=50, addresses=["10.77.0.101"]))
+    world.until(lambda: not b.has(VIP4))
+    removed_at = world.now + 0.001
+    world.run(6)
+    assert max(announcements(world, [b], VIP4)) < removed_at

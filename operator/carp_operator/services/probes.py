@@ -6,12 +6,13 @@ It does not wait for the first election of a new group, so kube-proxy gets ready
 
 If a machine answers, the pool lists the address in its status, and prefers all others. A single
 test would not do, because the machine may be rebooting at the next one. While a Service finds no
-other address, the listed ones stay in generated groups, so the nodes keep probing for all of them
-and nothing has to be written. An address leaves the list when the nodes have found it free.
+other address, the listed ones stay in generated groups, so the nodes keep probing for them. Only
+more than eight have to take turns. An address leaves the list when the nodes have found it free.
 
 The nodes give an address back if its former owner answers again. Its Service then loses it too.
 """
 
+import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
@@ -33,6 +34,12 @@ from carp_operator.services.unserved_conditions import refused_write
 
 _OVERDUE_S = 5.0
 """After this time without a result, a Service says what it waits for. The probes take 0.3 s."""
+
+_VIRTUAL_MACS = "00:00:5e:00:01:"
+"""An answer from such a MAC probably comes from a master that the reporting node does not hear."""
+_MOST_AWAITED = 8
+"""Each node probes for these at once, within the ARP limit of its switch port."""
+_TURN_S = 30.0
 
 _Versions = dict[str, list[str]]
 """The addresses in each version of an entry, oldest first."""
@@ -76,6 +83,7 @@ class ProbeResults:
             for address in service.addresses
             if address in self.used and address not in self.moving
             if address in own and own[address].is_probed
+            if not self.used[address].startswith(_VIRTUAL_MACS)
         }
 
 
@@ -90,10 +98,12 @@ class Probes:
         """
         self._moving: set[Address] = set()
         self._deadlines: dict[Address, float] = {}
+        self._turn_ends_at = -math.inf
 
     def read(self, world: World, groups: Mapping[str, CarpGroup]) -> ProbeResults:
         """Collect the results from the reports of the nodes that are alive."""
         reports: dict[str, list[GroupReport]] = {name: [] for name in groups}
+        backups: dict[str, list[GroupReport]] = {name: [] for name in groups}
         claims: defaultdict[str, set[str]] = defaultdict(set)
         before, self._versions = self._versions, {}
         for name, node in sorted(world.carp_nodes.items()):
@@ -101,10 +111,15 @@ class Probes:
                 continue
             for report in node.groups.values():
                 has_claim = report.probed or report.state == "Master"
-                if not (has_claim or report.unclaimed) or report.name not in groups:
+                if report.name not in groups:
+                    continue
+                entry = node.spec_groups.get(report.name)
+                if report.state == "Backup" and entry and entry["version"] == report.version:
+                    backups[report.name].append(report)
+                if not (has_claim or report.unclaimed):
                     continue
                 reports[report.name].append(report)
-                if has_claim and (entry := node.spec_groups.get(report.name)):
+                if has_claim and entry:
                     key = name, report.name
                     self._versions[key] = _since(report.version, before.get(key, {}), entry)
                     configured = self._versions[key].get(report.version, ())
@@ -113,7 +128,7 @@ class Probes:
         claimed: set[Address] = set()
         used: dict[Address, str] = {}
         for name, group in groups.items():
-            macs = _used_addresses(reports[name])
+            macs = _used_addresses(reports[name], backups[name])
             for address in group.addresses:
                 if (text := str(address)) in macs:
                     used[address] = macs[text]
@@ -141,9 +156,17 @@ class Probes:
             if now >= self._deadlines[address]
         }
 
+    def choose_awaited(self, awaited: Iterable[Address], now: float) -> list[Address]:
+        """Return those of the awaited addresses that the nodes probe for now. Many take turns."""
+        ordered = sorted(set(awaited), key=lambda address: (address.version, address))
+        turns = math.ceil(len(ordered) / _MOST_AWAITED)
+        self._turn_ends_at = (now // _TURN_S + 1) * _TURN_S if turns > 1 else -math.inf
+        return ordered[int(now // _TURN_S) % turns :: turns] if turns else []
+
     def again_in_s(self, now: float) -> float | None:
-        """Return the seconds until the next result is overdue, or None if no address waits."""
-        return min((end - now for end in self._deadlines.values() if end > now), default=None)
+        """Return the seconds until a result is overdue or a turn ends, or None if neither will."""
+        ends = *self._deadlines.values(), self._turn_ends_at
+        return min((end - now for end in ends if end > now), default=None)
 
 
 def _why_no_result(address: Address, group: CarpGroup) -> AddressProblem:
@@ -162,12 +185,16 @@ def _since(running: str, versions: _Versions, entry: GroupEntry) -> _Versions:
     return newer | {entry["version"]: entry["addresses"]}
 
 
-def _used_addresses(reports: Sequence[GroupReport]) -> dict[str, str]:
+def _used_addresses(
+    reports: Sequence[GroupReport], backups: Sequence[GroupReport]
+) -> dict[str, str]:
     """Return the addresses of one group that another machine has, each with its MAC.
 
     A backup learns later than its master that an address is free, so it cannot overrule the master.
+    Without a master, the ``backups`` that are up to date have to agree. One that does not hear the
+    others takes their master for another machine.
     """
-    masters = [report for report in reports if report.state == "Master"]
+    masters = [report for report in reports if report.state == "Master"] or backups
     return {
         address: mac
         for report in reports

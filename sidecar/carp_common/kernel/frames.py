@@ -89,6 +89,8 @@ class ArpRequest(NamedTuple):
 
     address: str
     mac: str
+    via: str = ""
+    """The source MAC of the frame, if another host has sent it on behalf of ``mac``."""
 
 
 class NeighborAdvert(NamedTuple):
@@ -99,6 +101,8 @@ class NeighborAdvert(NamedTuple):
 
     address: str
     mac: str
+    via: str = ""
+    """As in ``ArpRequest``."""
 
 
 _ARP_KINDS: dict[int, type[ArpReply | ArpRequest]] = {
@@ -209,6 +213,15 @@ def arp_request(
     return _arp(_ARP_REQUEST, sender_mac, sender, target, destination_mac)
 
 
+def members_arp_probe(mac: str, address: str) -> bytes:
+    """Encode an ARP probe that the fence of a master lets pass (``fencing/owner_rules.py``).
+
+    It has the sender's MAC in the field for the target's, which receivers ignore.
+    """
+    frame = arp_request(mac, "0.0.0.0", address)
+    return frame[:32] + mac_to_bytes(mac) + frame[38:]
+
+
 def gratuitous_arp_request(mac: str, address: str, *, sender_mac: str = "") -> bytes:
     """Encode a broadcast ARP request which announces that ``address`` is at ``mac``.
 
@@ -267,16 +280,16 @@ def neighbor_solicitation(
 
 
 def unsolicited_neighbor_advert(
-    mac: str, address: str, *, router: bool, sender_mac: str = ""
+    mac: str, address: str, *, router: bool, sender_mac: str = "", override: bool = True
 ) -> bytes:
     """Encode a neighbor advertisement which tells all nodes that ``address`` is at ``mac``.
 
-    It has the override flag, so the nodes replace their cache entries. If ``mac`` belongs to
+    With ``override``, the nodes replace their cache entries. If ``mac`` belongs to
     another host, pass our own MAC as ``sender_mac``. Otherwise the switches would learn the other
     host's MAC on our port.
     """
     target = IPv6Address(address)
-    flags = _NA_OVERRIDE | (_NA_ROUTER if router else 0)
+    flags = (_NA_OVERRIDE if override else 0) | (_NA_ROUTER if router else 0)
     body = struct.pack(
         "!BBHB3x16sBB6s",
         _ADVERTISEMENT,
@@ -307,7 +320,7 @@ def decode_frame_untrusted(frame: bytes) -> Frame:
     if ethertype == _ETHERTYPE_IPV6:
         return _decode_ipv6_untrusted(packet, source_mac)
     if ethertype == _ETHERTYPE_ARP:
-        return _decode_arp_untrusted(packet, destination_mac)
+        return _decode_arp_untrusted(packet, destination_mac, source_mac)
     raise BadPacket("unexpected-frame", f"ethertype {ethertype:#06x}")
 
 
@@ -432,12 +445,17 @@ def _decode_neighbor_advert_untrusted(
         if body[offset] == _TARGET_LINK_ADDRESS and length == _OPTION_UNIT:
             mac = body[offset + 2 : offset + _OPTION_UNIT]
         offset += length
-    return NeighborAdvert(
-        inet_ntop(AF_INET6, body[_NA_TARGET_AT:_NA_OPTIONS_AT]), mac_from_bytes(mac)
-    )
+    address = inet_ntop(AF_INET6, body[_NA_TARGET_AT:_NA_OPTIONS_AT])
+    return NeighborAdvert(address, mac_from_bytes(mac), _via(source_mac, mac))
 
 
-def _decode_arp_untrusted(packet: bytes, destination_mac: bytes) -> ArpReply | ArpRequest:
+def _via(source_mac: bytes, claimed_mac: bytes) -> str:
+    return "" if source_mac == claimed_mac else mac_from_bytes(source_mac)
+
+
+def _decode_arp_untrusted(
+    packet: bytes, destination_mac: bytes, source_mac: bytes
+) -> ArpReply | ArpRequest:
     if len(packet) < _ARP.size:
         raise BadPacket("truncated", f"ARP of {len(packet)} bytes")
     hardware, protocol, mac_length, address_length, operation, mac, sender, target_mac, target = (
@@ -448,7 +466,9 @@ def _decode_arp_untrusted(packet: bytes, destination_mac: bytes) -> ArpReply | A
     kind = _ARP_KINDS.get(operation)
     if kind is None:
         raise BadPacket("unexpected-frame", f"ARP operation {operation}")
+    if kind is ArpRequest:
+        return ArpRequest(inet_ntop(AF_INET, sender), mac_from_bytes(mac), _via(source_mac, mac))
     is_unicast = target_mac == destination_mac and not destination_mac[0] & _GROUP_BIT
-    if kind is ArpReply and is_unicast and target == sender:
+    if is_unicast and target == sender:
         kind = ArpDefense
     return kind(address=inet_ntop(AF_INET, sender), mac=mac_from_bytes(mac))

@@ -3,6 +3,9 @@
 Many machines test an address before they use it: all with IPv6, and some with IPv4 (RFC 5227). If
 the kernel answered that test, the owner would give its address up, and ``group/claim_watch.py``
 would never hear from it. So the kernel does not get the tests of that machine.
+
+That machine may become a member, whose probes must be answered. Those name its MAC as the target
+too, or come from a link-local address.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,6 +18,7 @@ _SOLICITATION = 135
 _NEIGHBOR_TARGET_AT = 8
 _ARP_SENDER_MAC_AT = 8
 _ARP_SENDER_AT = 14
+_ARP_TARGET_MAC_AT = 18
 _ARP_TARGET_AT = 24
 
 
@@ -28,8 +32,10 @@ def drop_arp_tests(
             nft.match(nft.payload(nft.NETWORK_HEADER, at, len(value)), value)
             for at, value in fields
         )
-        # arp saddr ip 0.0.0.0 arp saddr ether MAC arp daddr ip ADDRESS drop
-        yield table.rule(chain, is_arp, *matches, ip.DROP)
+        target_mac = nft.payload(nft.NETWORK_HEADER, _ARP_TARGET_MAC_AT, len(mac))
+        is_stranger = nft.match(target_mac, mac, nft.NOT_EQUAL)
+        # arp saddr ip 0.0.0.0 arp saddr ether MAC arp daddr ip ADDRESS arp daddr ether != MAC drop
+        yield table.rule(chain, is_arp, *matches, is_stranger, ip.DROP)
 
 
 def drop_ipv6_tests(table: nft.Table, chain: str, groups: Sequence[FencedGroup]) -> Iterator[bytes]:

@@ -73,11 +73,11 @@ class ClaimWatch:
         self._claims[address] = _Claim(now, now + _OPEN_ON_BACKUP_S if is_open else -math.inf)
         self._sender.release([address])
 
-    def open(self, addresses: Iterable[str]) -> None:
+    def open(self, addresses: Iterable[str], *, is_quiet: bool) -> None:
         """Begin to watch addresses for which nobody has answered."""
         now = self._group.now()
         for address in addresses:
-            quiet_s = 0.0 if self._known.owner_of(address) else _QUIET_S
+            quiet_s = _QUIET_S if is_quiet and not self._known.owner_of(address) else 0.0
             due_at = now + _EARLY_SPACING_S
             self._claims[address] = _Claim(now, now + BLOCKED_PORT_S, now + quiet_s, due_at)
             if quiet_s:

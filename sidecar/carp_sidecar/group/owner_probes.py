@@ -11,7 +11,11 @@ host has been heard since its carrier came up.
 
 import math
 
-from carp_common.kernel.frames import gratuitous_arp_request
+from carp_common.kernel.frames import (
+    gratuitous_arp_request,
+    members_arp_probe,
+    unsolicited_neighbor_advert,
+)
 from carp_protocol.effects import State
 from carp_sidecar.group.sender import Sender
 from carp_sidecar.group.state import GroupState
@@ -66,12 +70,14 @@ class OwnerProbes:
         """Record that another host has answered."""
         self._has_contact = True
 
-    def member_heard(self, mac: str) -> None:
-        """Record the MAC of a member."""
+    def member_heard(self, mac: str) -> bool:
+        """Record the MAC of a member, and return whether it is new."""
+        is_new = mac not in self._member_macs
         self._has_contact |= self._hears_members_here
         self._member_macs[mac] = None
         if len(self._member_macs) > MAX_MACS:
             del self._member_macs[next(iter(self._member_macs))]
+        return is_new
 
     def member_macs(self) -> set[str]:
         """Return the MACs from which a member may answer."""
@@ -109,6 +115,9 @@ class OwnerProbes:
         is_one_of_many = need is not Need.LOW and interface.listened > MOST_ADDRESSES
         if not (fits or must_leave or is_one_of_many):
             return False
+        if ":" not in address:
+            interface.sockets.send(members_arp_probe(interface.sockets.mac, address))
+            return True
         # MetalLB ignores a solicitation from "::", and a machine that is just testing the address
         # would give it up.
         own = self._group.services.netlink.snapshot.host_addresses(interface.index)
@@ -132,13 +141,23 @@ class OwnerProbes:
             group.process()
 
     def point_to_owner(self, address: str, mac: str) -> None:
-        """Correct the clients and the backups, after this host has served an owner's address."""
+        """Correct the clients and the backups, after this host has served an owner's address.
+
+        The backups know such a frame by its source, which is a member but not the announced MAC.
+        """
+        group = self._group
         interface = self._sender.interface
-        if not interface or self._group.services.store.addresses.knows(address):
+        if not interface or group.services.store.addresses.knows(address):
             return
-        if ":" in address:
-            # The owner sends its answer to all nodes, with its own router flag.
-            interface.prober.ask_address(address)
-        else:
-            own_mac = interface.sockets.mac
-            interface.sockets.send(gratuitous_arp_request(mac, address, sender_mac=own_mac))
+        is_master = group.engine.state is State.MASTER
+        source = group.plan.mac if group.plan and is_master else interface.sockets.mac
+        if ":" not in address:
+            interface.sockets.send(gratuitous_arp_request(mac, address, sender_mac=source))
+            return
+        # Only the owner knows its router flag. Its answer to the probe goes to all nodes.
+        interface.sockets.send(
+            unsolicited_neighbor_advert(
+                mac, address, router=False, sender_mac=source, override=False
+            )
+        )
+        interface.prober.ask_address(address)

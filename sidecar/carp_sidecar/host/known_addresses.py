@@ -96,6 +96,13 @@ class KnownAddresses:
         if self._owners.pop(address, None):
             self._on_change()
 
+    def forget_machine(self, mac: str) -> bool:
+        """Let this machine come back for no address, and return whether it could have."""
+        addresses = [address for address, owner in self._owners.items() if owner.mac == mac]
+        for address in addresses:
+            self.forget_owner(address)
+        return bool(addresses)
+
     def forget_all_but(self, configured: Collection[str]) -> None:
         """Let the other addresses expire soon."""
         forgotten_at = self._now() + _REMOVED_ADDRESS_S

@@ -157,6 +157,38 @@ def test_a_backup_alone_takes_no_address_from_a_service(cluster, is_master_behin
     assert cluster.said("web") == ("Assigned", FIRST)
 
 
+@pytest.mark.parametrize("mac, odd_backups", [(NAS, 1), ("00:00:5e:00:01:01", 2)])
+def test_a_backup_that_hears_no_member_takes_no_address_while_the_master_has_no_report(cluster, mac, odd_backups):
+    served_at_first(cluster)
+    cluster.pool("lan", FIRST, SECOND)
+    cluster.rest()
+    *backups, master = sorted(cluster.agents.values(), key=lambda agent: agent.states["lan-1"]["state"])
+    for agent in backups[:odd_backups]:
+        agent.seen["lan-1"] = {"unclaimedAddresses": [{"address": FIRST, "mac": mac}]}
+    cluster.settle()
+    master.seen["lan-1"] = {"state": "Init"}
+    master.report()
+    for write in cluster.service_writes():
+        write()
+    assert list(cluster.addresses("web")) == [FIRST]
+
+
+def test_the_nodes_probe_for_few_used_addresses_at_a_time_and_find_any_that_is_released(cluster):
+    addresses = [f"10.77.0.{number}" for number in range(100, 120)]
+    cluster.other_machines |= dict.fromkeys(addresses, NAS)
+    cluster.pool("lan", "10.77.0.100-10.77.0.119")
+    cluster.service("web")
+    for _ in range(70):
+        cluster.work()
+    assert 0 < len(probed(cluster)) <= 8
+    released = max(set(addresses) - probed(cluster))
+    del cluster.other_machines[released]
+    for _ in range(3):
+        cluster.now += 30
+        ever_shown(cluster, "web")
+    assert cluster.said("web") == ("Assigned", released)
+
+
 def test_a_service_keeps_a_moving_address_for_which_its_former_group_still_answers(cluster):
     cluster.other_machines.clear()
     cluster.pool("lan", "10.77.0.100-103")
