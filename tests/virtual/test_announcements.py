@@ -253,6 +253,17 @@ def test_no_repetition_waits_if_the_limit_cannot_be_kept(world, event, groups, c
     assert {len(one) for one in times} == {9}
 
 
+def test_the_budget_delays_the_late_repetitions_of_ten_addresses_but_drops_none(world):
+    a, b = start(world, 2, [group(addresses=addresses(10), mac_address="Interface")])
+    began = world.now
+    a.request("handover")
+    world.run(20)
+    frames = [frame for at, port, frame in world.lan.frames if at > began and port is b.port() and frame[12:14] == ARP]
+    counts = [sum(frame[31] == frame[41] == 100 + number for frame in frames) for number in range(10)]
+    assert min(counts) >= 5
+    assert most_frames(world, began) <= MOST_ARP_FRAMES
+
+
 def test_a_former_master_sends_no_announcement_that_was_waiting(world):
     a, b = start(world, 2, in_groups(1, 10, "Interface"))
     hand_over(world, a)

@@ -300,6 +300,16 @@ def test_a_former_owner_that_has_become_a_member_is_no_owner_any_more(world):
     assert json.loads((a.directory / "state/state.json").read_text())["owners"] == {}
 
 
+@pytest.mark.parametrize("gap_s", [0, 0.15])
+def test_two_groups_that_start_together_with_one_address_settle_on_one_holder(world, gap_s):
+    hosts = world.add_hosts(4)
+    start(hosts[:2])
+    world.run(gap_s)
+    start(hosts[2:], vhid=77)
+    world.run(60)
+    assert len(world.watch(30)) == len(holders(hosts)) == 1
+
+
 def test_a_removed_address_is_not_announced_while_its_successor_is_quiet(world):
     a, b = world.start_group(2)
     a.cut_power()

@@ -22,6 +22,7 @@ from itertools import dropwhile
 from carp_common.documents.group_entry import GroupEntry
 from carp_common.objects.group_report import GroupReport
 from carp_common.objects.pool import MAX_USED_ADDRESSES
+from carp_common.status.codes import Code
 from carp_operator.api.group import CarpGroup
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ServiceReason
@@ -55,6 +56,8 @@ class ProbeResults:
     """The addresses that another machine has, each with its MAC."""
     moving: Collection[Address]
     """The addresses on their way to another group. The former group may be the one that answers."""
+    has_ipvs: bool = False
+    """Whether kube-proxy may answer ARP for an address as soon as a Service shows it."""
 
     def problems(self) -> dict[Address, AddressProblem]:
         """Return the message for the Service of each used address."""
@@ -71,8 +74,11 @@ class ProbeResults:
         """Return the addresses that have to leave the status of the Service, with the reason.
 
         A Service keeps an address that it has brought along from another load balancer, because
-        the machine that answers is probably that load balancer.
+        the machine that answers is probably that load balancer. With IPVS, it is probably a node
+        without ``strictARP``, and would answer for the next address too.
         """
+        if self.has_ipvs:
+            return {}
         own = records.of(service)
         return {
             address: AddressProblem(
@@ -141,7 +147,8 @@ class Probes:
             for address, count in listed.items()
             if count > 1 or (address in self._moving and address not in claimed)
         }
-        return ProbeResults(claimed, used, self._moving)
+        has_ipvs = any(node.detour.code == Code.IPVS for node in world.carp_nodes.values())
+        return ProbeResults(claimed, used, self._moving, has_ipvs)
 
     def overdue(
         self, waiting: Mapping[Address, CarpGroup], now: float

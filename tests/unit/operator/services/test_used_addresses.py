@@ -189,6 +189,18 @@ def test_the_nodes_probe_for_few_used_addresses_at_a_time_and_find_any_that_is_r
     assert cluster.said("web") == ("Assigned", released)
 
 
+def test_a_service_keeps_an_address_for_which_a_node_with_ipvs_may_answer(cluster):
+    served_at_first(cluster)
+    cluster.pool("lan", FIRST, SECOND)
+    for agent in cluster.agents.values():
+        agent.detour = {"state": "Off", "code": "Ipvs"}
+        agent.report()
+    cluster.other_machines[FIRST] = NAS
+    cluster.settle()
+    cluster.begin()
+    assert ever_shown(cluster, "web") == {FIRST}
+
+
 def test_a_service_keeps_a_moving_address_for_which_its_former_group_still_answers(cluster):
     cluster.other_machines.clear()
     cluster.pool("lan", "10.77.0.100-103")
