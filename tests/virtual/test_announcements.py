@@ -5,49 +5,13 @@ from ipaddress import ip_address
 import pytest
 
 from carp_common.kernel.frames import arp_request, gratuitous_arp_request
-from lab.hosts.arp_limit import MOST_ARP_FRAMES, busiest_second
+from lab.hosts.arp_limit import MOST_ARP_FRAMES
 from lab.hosts.sidecar import VIP4, VIP6, group
-from virtual.client import OWN_ADDRESS
+from virtual.arp_frames import ARP, addresses, in_groups, most_frames, start
 from virtual.owners import CLAIM_CLOSED_S
 
 MACS = pytest.mark.parametrize("mac", ["Virtual", "Interface"])
-ARP = b"\x08\x06"
 BROADCAST = b"\xff" * 6
-
-
-def addresses(count):
-    first = ip_address(VIP4 if count < 100 else "10.77.1.1")
-    return [str(first + number) for number in range(count)]
-
-
-def in_groups(groups, count, mac):
-    """Groups whose addresses need no first claim, which has probes of its own."""
-    fields = {"mac_address": mac, "take_used_addresses": True}
-    return [
-        group(name=f"g{number}", vhid=number + 1, addresses=addresses(count)[number::groups], **fields)
-        for number in range(groups)
-    ]
-
-
-def start(world, members, groups):
-    """Start hosts whose default gateway is the client, and wait until their first bursts are over."""
-    hosts = world.add_hosts(members)
-    for place, host in enumerate(hosts):
-        host.kernel.default_routes.add("eth0")
-        host.kernel.gateway = OWN_ADDRESS
-        host.configure(*(one | {"advskew": place * 40} for one in groups))
-    world.start_in_order(*hosts)
-    world.run(5)
-    return hosts
-
-
-def most_frames(world, since):
-    return max(
-        busiest_second(
-            [at for at, port, frame in world.lan.frames if at >= since and port is host.port() and frame[12:14] == ARP]
-        )
-        for host in world.hosts
-    )
 
 
 def announcements(world, since, address=VIP4):

@@ -365,7 +365,7 @@ def test_the_guardian_removes_the_routes_of_a_draining_only_while_there_are_any(
     start = NoClients.__init__
 
     def record(clients, *arguments):
-        recorders.append(arguments[3])
+        recorders.append(arguments[4])
         start(clients, *arguments)
 
     monkeypatch.setattr(NoClients, "__init__", record)

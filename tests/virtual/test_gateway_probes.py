@@ -4,9 +4,9 @@ import pytest
 
 from lab.hosts.arp_limit import MOST_ARP_FRAMES
 from lab.hosts.sidecar import VIP4
+from virtual.arp_frames import ARP, in_groups, most_frames, start
 from virtual.client import OWN_ADDRESS
 from virtual.interruptions import resets
-from virtual.test_announcements import ARP, in_groups, most_frames, start
 
 GATEWAY = "10.77.0.3"
 

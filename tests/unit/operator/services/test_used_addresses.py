@@ -193,7 +193,7 @@ def test_a_service_keeps_an_address_for_which_a_node_with_ipvs_may_answer(cluste
     served_at_first(cluster)
     cluster.pool("lan", FIRST, SECOND)
     for agent in cluster.agents.values():
-        agent.detour = {"state": "Off", "code": "Ipvs"}
+        agent.detour = {"active": False, "reasonCode": "Ipvs"}
         agent.report()
     cluster.other_machines[FIRST] = NAS
     cluster.settle()
