@@ -1,7 +1,9 @@
 """Starts groups behind a gateway, and counts their ARP frames."""
 
+from ipaddress import ip_address
+
 from lab.hosts.arp_limit import busiest_second
-from lab.hosts.sidecar import group
+from lab.hosts.sidecar import VIP4, group
 from virtual.client import OWN_ADDRESS
 
 ARP = b"\x08\x06"
