@@ -43,6 +43,7 @@ EXTENSIONS = st.builds(
     full_demotion=st.none() | U32,
     fingerprint=st.binary(max_size=16),
     unanswered=st.none() | st.ip_addresses(),
+    promotion=st.none() | U32,
 )
 
 
