@@ -56,6 +56,12 @@ class Metrics:
             ["group"],
             registry=self._registry,
         )
+        self.probing = Gauge(
+            "carp_operator_group_probing",
+            "1 while a group only probes for addresses for which Services wait",
+            ["group"],
+            registry=self._registry,
+        )
         self.pools = Gauge(
             "carp_operator_pool_addresses",
             "Addresses of a CarpPool",
@@ -119,6 +125,7 @@ class Metrics:
         self.groups.clear()
         self.members.clear()
         self.parked.clear()
+        self.probing.clear()
         self.pools.clear()
         self.waiting.clear()
         self.egress.clear()
@@ -134,6 +141,8 @@ class Metrics:
                 self.egress.labels(service.key, reason).set(1)
         for name, group in world.groups.items():
             self.members.labels(name).set(group.status.member_count)
+            if group.made and not group.status.master_node and group.only_probes:
+                self.probing.labels(name).set(1)
             for condition in group.status.conditions:
                 self.groups.labels(condition.type, condition.status).inc()
                 if condition.reason == Reason.PARKED:

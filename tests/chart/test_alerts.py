@@ -213,8 +213,9 @@ def test_a_busy_api_server_fires_no_alert(rules):
     assert evaluate(rules, healthy() | {requests("get", 429): "0+12x60"}, 30, {}) == ""
 
 
-def test_parked_addresses_need_no_master(rules):
-    series = gone("a") | gone("b") | gone("c") | {MEMBERS.replace("members", "parked"): "_ _ 1 1"}
+@pytest.mark.parametrize("state", ["parked", "probing"])
+def test_a_group_that_is_parked_or_only_probes_needs_no_master(rules, state):
+    series = gone("a") | gone("b") | gone("c") | {MEMBERS.replace("members", state): "_ _ 1 1"}
     assert evaluate(rules, healthy() | series, 3, {}) == ""
 
 

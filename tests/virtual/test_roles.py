@@ -203,8 +203,9 @@ def test_a_former_primary_that_has_restarted_gives_the_address_back_after_a_stal
     assert world.watch(30) == ["b"]
 
 
-def test_an_http_status_is_no_evidence_that_a_former_primary_has_been_a_replica(world, monkeypatch):
-    """mysqlchk answers 503 for a server that is down, too."""
+@pytest.fixture
+def http_pair(world, monkeypatch):
+    """A pair whose check gets the status 503 unless the server is the primary."""
     run_attempt = monitor.run_attempt
 
     async def ask_wrapper(check, links):
@@ -212,7 +213,24 @@ def test_an_http_status_is_no_evidence_that_a_former_primary_has_been_a_replica(
         return attempt._replace(http_status=0 if attempt.passed else 503, exit_code=None)
 
     monkeypatch.setattr(monitor, "run_attempt", ask_wrapper)
-    a, b = start(world, checks=[{"name": "role", "role": "Primary", "http_get": {"port": 9200}}])
+    return start(world, checks=[{"name": "role", "role": "Primary", "http_get": {"port": 9200}}])
+
+
+def test_a_switchover_waits_for_one_http_answer_of_each_server_and_a_single_503_moves_nothing(world, http_pair):
+    a, b = http_pair
+    a.service().exit_code = REPLICA
+    world.run(1)
+    a.service().exit_code = PRIMARY
+    assert world.watch(5) == ["a"]
+    for old, new in [(a, b), (b, a)] * 2:
+        old.service().exit_code, new.service().exit_code = REPLICA, PRIMARY
+        assert world.until(lambda new=new: world.client().server == new.name) < 1.4
+        assert world.watch(10) == [new.name]
+
+
+def test_an_http_status_is_no_evidence_that_a_former_primary_has_been_a_replica(world, http_pair):
+    """mysqlchk answers 503 for a server that is down, too."""
+    a, b = http_pair
     assert faults(a, b) == [False, False]
     a.service().exit_code = UNCLEAR
     world.run(10)

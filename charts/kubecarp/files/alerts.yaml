@@ -4,7 +4,7 @@
 
 - alert: KubecarpNoMaster
   # The second part fires if no sidecar reports the group. A new group has two minutes until the first scrape. The third part is the same for
-  # the case that the operator is gone, too. Parked addresses are served without a master.
+  # the case that the operator is gone, too. Parked addresses are served without a master, and a group that only probes has no clients.
   expr: |
     (max by (group) (carp_masters_seen{namespace="$NAMESPACE"}) == 0
       or max by (group) (carp_operator_group_members{namespace="$NAMESPACE"}) > 0
@@ -14,6 +14,7 @@
         unless on () carp_operator_leader{namespace="$NAMESPACE"})
         unless max by (group) (last_over_time(carp_masters_seen{namespace="$NAMESPACE"}[2m])))
     unless on (group) carp_operator_group_parked{namespace="$NAMESPACE"}
+    unless on (group) carp_operator_group_probing{namespace="$NAMESPACE"}
   for: 15s
   annotations:
     summary: No node serves CarpGroup {{ $labels.group }}

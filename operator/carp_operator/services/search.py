@@ -200,7 +200,7 @@ class AddressSearch:
         if not used:
             return ""
         first, *others = used
-        more = f", or one of {len(others)} more in status.usedAddresses" if others else ""
+        more = ", or for another one in status.usedAddresses" if others else ""
         mac = self._pools.skipped[first]
         return f". The Service waits for {first}, which is in use by {mac}{more}"
 

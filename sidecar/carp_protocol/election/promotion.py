@@ -21,6 +21,9 @@ answered just before that it was in another role. Without that evidence, the mem
 - A former primary that has stood beside its successor for longer than a switchover takes has only
   restarted. It keeps its old number, so the successor gets the addresses back after a stall.
 
+A master needs several failed checks to lose its role. But from the first answer of its server that
+it is no primary, it advertises the number 0, so that the new primary of a switchover need not wait.
+
 Only the numbers of other members raise a member's own. A primary that is cut off therefore cannot
 overtake its successor, however often its own check fails and passes again.
 """
@@ -33,6 +36,7 @@ from carp_protocol.rank import Rank
 from carp_protocol.settings.config import GroupConfig
 
 MAX_PROMOTION = 2**32 - 1
+_DENIED, _NEVER_PROMOTED, _FIRST = 0, 1, 2
 
 
 class Promotions(NamedTuple):
@@ -48,6 +52,8 @@ class Promotion:
     def __init__(self) -> None:
         self.known = Promotions()
         self.is_unconfirmed = False
+        self.is_denied = False
+        """Whether the server has just answered that it is no primary."""
         self._is_primary = False
         self._has_heard_master = False
         self._second_since = math.inf
@@ -56,7 +62,9 @@ class Promotion:
     @property
     def number(self) -> int | None:
         """The number for the member's adverts, or None while it is not a primary."""
-        return self.known.own if self._is_primary else None
+        if not self._is_primary:
+            return None
+        return _DENIED if self.is_denied else self.known.own or _NEVER_PROMOTED
 
     def gain_role(self, *, is_witnessed: bool) -> None:
         """Record that the member's check has begun to pass."""
@@ -92,7 +100,7 @@ class Promotion:
         self._second_since = math.inf
 
     def _confirm(self, number: int) -> None:
-        own = min(max(number, self.known.own, 1), MAX_PROMOTION)
+        own = min(max(number, self.known.own, _FIRST), MAX_PROMOTION)
         self.known = self.known._replace(own=own)
         self.is_unconfirmed = False
 

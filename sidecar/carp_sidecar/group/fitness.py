@@ -29,4 +29,5 @@ def _apply_role(group: GroupState, health: HealthChecker) -> None:
         group.now(),
         is_primary=group.config.role is Role.PRIMARY and all_pass,
         is_witnessed={one.role_failure for one in checks} - {None} == {RoleFailure.OTHER_ROLE},
+        is_denied=any(one.denies_role for one in checks),
     )

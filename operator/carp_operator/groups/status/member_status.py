@@ -234,7 +234,7 @@ def _warnings_in(
     if report.address_conflict.mac:
         yield MemberWarning(Reason.ADDRESS_TAKEN, report.address_conflict.mac)
     for address, mac in report.unclaimed.items():
-        if mac:
+        if mac and address not in group.awaited:
             yield MemberWarning(Reason.ADDRESS_TAKEN, mac, address)
     if report.authentication_failed:
         yield MemberWarning(Reason.AUTHENTICATION_FAILED)

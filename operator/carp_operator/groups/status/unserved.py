@@ -113,7 +113,7 @@ def find_outages(
     if ready.status is False and ready.reason is not Reason.SEVERAL_MASTERS:
         # This outage is needed in two cases: to tell the group's Services, and to turn Ready false
         # when parked addresses have expired.
-        has_services = group.made and group.accepted_addresses
+        has_services = group.made and group.accepted_addresses and not group.only_probes
         if has_services or any(report.parked for report in reports.values()):
             outages.append(
                 Outage(

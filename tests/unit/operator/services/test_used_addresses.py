@@ -69,7 +69,7 @@ def test_a_service_of_a_full_pool_gets_whichever_address_is_released(cluster, re
     cluster.rest()
     reason, message = cluster.said("web")
     assert reason == "PoolExhausted"
-    assert f"Service waits for {FIRST}, which is in use by {NAS}, or one of 2 more" in message
+    assert f"Service waits for {FIRST}, which is in use by {NAS}, or for another one" in message
 
     waiting = str(cluster.objects)
     cluster.now += 60
@@ -84,6 +84,22 @@ def test_a_service_of_a_full_pool_gets_whichever_address_is_released(cluster, re
     cluster.rest()
     assert {one["address"] for one in skipped(cluster)} == {FIRST, SECOND, THIRD} - {released}
     assert probed(cluster) == {released}
+
+
+@pytest.mark.parametrize("served", [0, 3])
+def test_a_waiting_service_raises_no_alarm_for_any_group(cluster, served):
+    cluster.pool("lan", FIRST, *(f"10.77.0.{110 + number}" for number in range(served)))
+    for name in "abcd"[: served + 1]:
+        cluster.service(name)
+        ever_shown(cluster, name)
+    cluster.rest()
+    cluster.now += 120
+    cluster.settle()
+    cluster.rest()
+    assert FIRST in probed(cluster)
+    for group in cluster.objects[Kind.GROUP].values():
+        raised = {one["reason"] for one in group["status"]["conditions"] if one["status"] == "True"}
+        assert raised.isdisjoint({"AddressTaken", "NoMaster"})
 
 
 def test_the_addresses_that_an_earlier_release_has_skipped_become_usable(cluster):
