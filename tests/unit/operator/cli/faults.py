@@ -338,6 +338,14 @@ def full_pool_beside_one_for_others(scene):
     scene.service("late")
 
 
+@fault(1, "PoolExhausted")
+def pool_whose_last_address_is_in_use(scene):
+    scene.other_machines["10.77.0.201"] = "02:00:00:00:00:09"
+    scene.pool("more", "10.77.0.201")
+    scene.service("late", externalTrafficPolicy="Local", healthCheckNodePort=30100)
+    scene.rest()
+
+
 @fault(1, "NoNetwork")
 def pool_in_another_network(scene):
     scene.pool("more", "192.0.2.1", autoAssign=False)
