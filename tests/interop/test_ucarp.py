@@ -129,7 +129,8 @@ def test_ucarp_without_preemption_takes_over_from_a_demoted_kubecarp(lab: Lab) -
 
 @pytest.mark.acceptance
 def test_adverts_with_a_wrong_password_are_rejected(lab: Lab) -> None:
-    ours = kubecarp(lab, "a", advskew=50).start()
+    # Without a gateway, a new claim stays open for a minute, and ucarp would count as the owner.
+    ours = kubecarp(lab, "a", advskew=50, take_used_addresses=True).start()
     ours.wait_state("MASTER", UCARP_TIMEOUT_S)
     before = ours.group()["transitions"]
     foreign = ucarp(lab, "b", password="other")
@@ -143,7 +144,7 @@ def test_adverts_with_a_wrong_password_are_rejected(lab: Lab) -> None:
 
 @pytest.mark.acceptance
 def test_two_masters_after_a_partition_become_one(lab: Lab) -> None:
-    ours, theirs = kubecarp(lab, "a"), ucarp(lab, "b", advskew=100)
+    ours, theirs = kubecarp(lab, "a", take_used_addresses=True), ucarp(lab, "b", advskew=100)
     ours.start().wait_state("MASTER", UCARP_TIMEOUT_S)
     theirs.start()
     theirs.wait_state("BACKUP")
