@@ -27,14 +27,14 @@ def site(lab):
         bridges.add_bridge(host)
         bridges.drop_invalid(host)
     clients = [lab.client, add_guest(lab, lab["a"], 101), add_guest(lab, lab["b"], 102)]
-    strangers = {"a": add_guest(lab, lab["a"], 111), "b": add_guest(lab, lab["b"], 112)}
+    observers = {"a": add_guest(lab, lab["a"], 111), "b": add_guest(lab, lab["b"], 112)}
 
     def assert_served_by(name):
         forget_learned_macs(lab[name])
-        assert_private(lab[name], clients, strangers[name], ADDRESSES)
+        assert_private(lab[name], clients, observers[name], ADDRESSES)
 
     with bridges.serving(*hosts):
-        yield SimpleNamespace(clients=clients, strangers=strangers, assert_served_by=assert_served_by)
+        yield SimpleNamespace(clients=clients, observers=observers, assert_served_by=assert_served_by)
 
 
 def test_only_the_master_receives_the_requests_before_and_after_a_handover(lab, site):
@@ -105,7 +105,7 @@ def test_other_groups_with_a_virtual_mac(lab, site, fields):
 @pytest.mark.acceptance
 def test_a_new_guest_is_covered_from_its_first_request(lab, site):
     start_cluster(lab, **SETTINGS | {"advertisement_interval": "30s"})
-    assert_private(lab["a"], [add_guest(lab, lab["a"], 103)], site.strangers["a"], ADDRESSES)
+    assert_private(lab["a"], [add_guest(lab, lab["a"], 103)], site.observers["a"], ADDRESSES)
 
 
 @pytest.mark.acceptance
@@ -122,7 +122,7 @@ def test_the_same_mac_in_another_vlan_or_on_another_bridge_is_left_alone(lab, si
     lab["a"].namespace.ip("link add vmbr1 up type bridge forward_delay 0")
     apart = [add_guest(lab, lab["a"], number, "vmbr1") for number in (121, 122)]
     macs = bytes.fromhex("00005e000101 020000000099")
-    for (sender, receiver), tag in (apart, ""), ((site.clients[1], site.strangers["a"]), "8100 0007"):
+    for (sender, receiver), tag in (apart, ""), ((site.clients[1], site.observers["a"]), "8100 0007"):
         with contextlib.ExitStack() as stack:
             out, into = (
                 stack.enter_context(one.namespace.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)))

@@ -23,7 +23,7 @@ def holders(hosts, address=VIP4):
     return "".join(host.name for host in hosts if host.has(address))
 
 
-def never_have(world, hosts, seconds, *addresses):
+def assert_never_held(world, hosts, seconds, *addresses):
     for _ in range(seconds * 20):
         world.run(0.05)
         assert not any(holders(hosts, address) for address in addresses or [VIP4])
@@ -45,7 +45,7 @@ def test_an_owner_has_its_clients_again_within_2_s_after_its_reboot(world, mac, 
     nas.heal()
     assert world.until(lambda: client.server == nas.name and not holders(hosts, address)) < 2
     world.run(0.1)
-    never_have(world, hosts, 10, address)
+    assert_never_held(world, hosts, 10, address)
     for host in hosts:
         assert notes_of(host.group())[0].message.startswith(f"{address} is in use by {nas.port().mac}")
         assert has_fault(host.status())
@@ -88,7 +88,7 @@ def test_the_clients_of_a_slow_owner_notice_nothing(world, mac, delay_s):
     delay_answers(world, nas, delay_s)
     start(hosts, mac_address=mac)
     assert world.watch(3) == [nas.name]
-    never_have(world, hosts, 20)
+    assert_never_held(world, hosts, 20)
     assert announcements(world, hosts, VIP4) == []
 
 
@@ -109,10 +109,10 @@ def test_a_host_whose_port_forwards_late_gives_the_address_back(world, mac, addr
     for host in hosts:
         host.heal()
     world.run(1.5)
-    never_have(world, hosts, 20, address)
+    assert_never_held(world, hosts, 20, address)
     assert world.client(address).server == nas.name
     hosts[0].boot()
-    never_have(world, hosts, 5, address)
+    assert_never_held(world, hosts, 5, address)
 
 
 def test_adverts_over_another_cable_do_not_show_that_the_port_forwards(world):
@@ -127,7 +127,7 @@ def test_adverts_over_another_cable_do_not_show_that_the_port_forwards(world):
     for host in hosts:
         host.heal()
     world.run(3)
-    never_have(world, hosts, 20)
+    assert_never_held(world, hosts, 20)
 
 
 @pytest.mark.parametrize("blocked_s", [2, 30])
@@ -140,9 +140,9 @@ def test_the_silence_behind_a_port_that_blocks_after_a_new_carrier_does_not_coun
     world.run(1)
     a.heal()
     a.cut()
-    never_have(world, hosts, blocked_s)
+    assert_never_held(world, hosts, blocked_s)
     a.heal()
-    never_have(world, hosts, 10)
+    assert_never_held(world, hosts, 10)
 
 
 @pytest.mark.parametrize("count", [1, 4, 32])
@@ -155,7 +155,7 @@ def test_an_owner_keeps_its_addresses_although_a_fifth_of_the_frames_is_lost(wor
     world.lan.drops = lambda _, *ports: nas.port() in ports and dice.random() < 0.2
     start(hosts, *addresses)
     world.run(10)
-    never_have(world, hosts, 60, *addresses)
+    assert_never_held(world, hosts, 60, *addresses)
 
 
 def test_a_lost_answer_for_one_address_does_not_make_its_owner_a_member(world):
@@ -168,7 +168,7 @@ def test_a_lost_answer_for_one_address_does_not_make_its_owner_a_member(world):
     assert world.until(lambda: holders(hosts), 10)
     world.lan.drops = lambda *_: False
     world.run(2)
-    never_have(world, hosts, 10, *addresses)
+    assert_never_held(world, hosts, 10, *addresses)
 
 
 @MACS
@@ -283,9 +283,9 @@ def test_a_backup_that_never_saw_the_owner_gives_the_address_back_with_its_maste
     world.run(30)
     nas.heal()
     world.run(2)
-    never_have(world, hosts, 10, address)
+    assert_never_held(world, hosts, 10, address)
     a.cut_power()
-    never_have(world, [b], 10, address)
+    assert_never_held(world, [b], 10, address)
 
 
 def test_a_former_owner_that_has_become_a_member_is_no_owner_any_more(world):

@@ -111,7 +111,8 @@ class Probes:
         reports: dict[str, list[GroupReport]] = {name: [] for name in groups}
         backups: dict[str, list[GroupReport]] = {name: [] for name in groups}
         claims: defaultdict[str, set[str]] = defaultdict(set)
-        before, self._versions = self._versions, {}
+        before = self._versions
+        self._versions = {}
         for name, node in sorted(world.carp_nodes.items()):
             if not (node.sidecar_running and name in world.nodes and world.nodes[name].ready):
                 continue

@@ -233,7 +233,7 @@ def _group(group: GroupStatus, previous: GroupReport | None, inputs: StatusInput
     if name not in inputs.unwritten:
         demotion = _without_outdated_demotion(demotion)
     # The probes of a backup would cost two more writes. And before a member joins the election, it
-    # cannot tell its master from another machine.
+    # cannot distinguish its master from another machine.
     unclaimed = [
         UnclaimedAddress(entry["address"], entry["mac"] or "")
         for entry in group.get("unclaimed_addresses", ())

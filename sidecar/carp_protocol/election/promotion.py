@@ -36,7 +36,11 @@ from carp_protocol.rank import Rank
 from carp_protocol.settings.config import GroupConfig
 
 MAX_PROMOTION = 2**32 - 1
-_DENIED, _NEVER_PROMOTED, _FIRST = 0, 1, 2
+_DENIED = 0
+"""The number of a member whose server has answered that it is no primary."""
+_NEVER_PROMOTED = 1
+_FIRST = 2
+"""The number of a group's first promotion."""
 
 
 class Promotions(NamedTuple):
@@ -109,7 +113,7 @@ def _longest_switchover_s(config: GroupConfig) -> float:
     """Return for how long a master may go on advertising after its server has lost the role.
 
     A check that has its role from its name may lack the exit code for a witness. Such a pair cannot
-    tell a restart from a promotion that is long ahead of the demotion.
+    distinguish a restart from a promotion that is long ahead of the demotion.
     """
     checks = [one for one in config.health_checks if one.role]
     if not all(one.names_role for one in checks):

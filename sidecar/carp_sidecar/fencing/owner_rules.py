@@ -12,14 +12,16 @@ from collections.abc import Iterator, Sequence
 
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
+from carp_sidecar.fencing.rule_parts import (
+    ARP_SENDER_AT,
+    ARP_TARGET_AT,
+    NEIGHBOR_TARGET_AT,
+    SOLICITATION,
+)
 from carp_sidecar.kernel.fenced_group import FencedGroup
 
-_SOLICITATION = 135
-_NEIGHBOR_TARGET_AT = 8
 _ARP_SENDER_MAC_AT = 8
-_ARP_SENDER_AT = 14
 _ARP_TARGET_MAC_AT = 18
-_ARP_TARGET_AT = 24
 
 
 def drop_arp_tests(
@@ -27,15 +29,15 @@ def drop_arp_tests(
 ) -> Iterator[bytes]:
     """Yield the rules for a chain that sees each ARP packet that arrives."""
     for address, mac in _former_owners(groups, ip.IPV4):
-        fields = (_ARP_SENDER_AT, bytes(4)), (_ARP_SENDER_MAC_AT, mac), (_ARP_TARGET_AT, address)
+        fields = (ARP_SENDER_AT, bytes(4)), (_ARP_SENDER_MAC_AT, mac), (ARP_TARGET_AT, address)
         matches = (
             nft.match(nft.payload(nft.NETWORK_HEADER, at, len(value)), value)
             for at, value in fields
         )
         target_mac = nft.payload(nft.NETWORK_HEADER, _ARP_TARGET_MAC_AT, len(mac))
-        is_stranger = nft.match(target_mac, mac, nft.NOT_EQUAL)
+        is_no_member = nft.match(target_mac, mac, nft.NOT_EQUAL)
         # arp saddr ip 0.0.0.0 arp saddr ether MAC arp daddr ip ADDRESS arp daddr ether != MAC drop
-        yield table.rule(chain, is_arp, *matches, is_stranger, ip.DROP)
+        yield table.rule(chain, is_arp, *matches, is_no_member, ip.DROP)
 
 
 def drop_ipv6_tests(table: nft.Table, chain: str, groups: Sequence[FencedGroup]) -> Iterator[bytes]:
@@ -45,12 +47,12 @@ def drop_ipv6_tests(table: nft.Table, chain: str, groups: Sequence[FencedGroup])
         return
     yield table.chain("owners")
     for address, mac in owners:
-        target = nft.payload(nft.TRANSPORT_HEADER, _NEIGHBOR_TARGET_AT, len(address))
+        target = nft.payload(nft.TRANSPORT_HEADER, NEIGHBOR_TARGET_AT, len(address))
         # ether saddr MAC @th,64,128 ADDRESS drop
         yield table.rule(
             "owners", nft.match(ip.source_mac(), mac), nft.match(target, address), ip.DROP
         )
-    is_test = ip.IPV6.is_icmp(_SOLICITATION) + nft.match(ip.IPV6.source(), bytes(16))
+    is_test = ip.IPV6.is_icmp(SOLICITATION) + nft.match(ip.IPV6.source(), bytes(16))
     # icmpv6 type nd-neighbor-solicit ip6 saddr :: goto owners
     yield table.rule(chain, ip.IPV6.matches(), is_test, nft.goto("owners"))
 

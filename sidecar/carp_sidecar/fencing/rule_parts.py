@@ -8,6 +8,11 @@ from carp_common.kernel import nft_encoding as nft
 from carp_sidecar.kernel.fenced_group import FencedGroup
 
 COUNT_AND_DROP = ip.COUNT + ip.DROP
+ARP_SENDER_AT = 14
+ARP_TARGET_AT = 24
+SOLICITATION = 135
+"""The ICMPv6 type of a neighbor solicitation (RFC 4861, 4.3)."""
+NEIGHBOR_TARGET_AT = 8
 _NAME_BYTES = 16
 
 

@@ -1,6 +1,6 @@
 """Undoes the claim of an address if its owner was only slow, unheard or rebooting.
 
-A stopped load balancer and a rebooting machine look the same, so no timer can tell whether an
+A stopped load balancer and a rebooting machine look the same, so no timer can show whether an
 address is free. ``first_claim.py`` therefore decides quickly, and this module revises that:
 
 - A new claim is *open*. Any machine that answers is taken for the owner, and gets the address back.
@@ -74,7 +74,7 @@ class ClaimWatch:
         self._sender.release([address])
 
     def open(self, addresses: Iterable[str], *, is_quiet: bool) -> None:
-        """Begin to watch addresses for which nobody has answered."""
+        """Begin to watch addresses for which no host has answered."""
         now = self._group.now()
         for address in addresses:
             quiet_s = _QUIET_S if is_quiet and not self._known.owner_of(address) else 0.0
@@ -143,10 +143,23 @@ class ClaimWatch:
             self._on_owner(address, mac)
 
     def _step(self, due_at: float) -> None:
+        """Advance all claims and send the due probes, which a backup leaves to its master."""
         now = max(due_at, self._group.now())
-        is_following = self._group.engine.master and not self._group.engine.state.holds_addresses
-        trusts_master = is_following and self._probes.has_contact
+        engine = self._group.engine
+        is_following = bool(engine.master) and not engine.state.holds_addresses
         watched = self._watched()
+        self._close_claims(watched, now, trusts_master=is_following and self._probes.has_contact)
+        self._end_quiet_times(watched, now, is_following=is_following)
+        due = {address: claim for address, claim in watched.items() if claim.due_at <= now}
+        if not is_following:
+            self._probe(due)
+        for claim in due.values():
+            claim.steps += 1
+            claim.due_at = self._next_probe_at(claim, now)
+        self.start()
+
+    def _close_claims(self, watched: dict[str, _Claim], now: float, *, trusts_master: bool) -> None:
+        """Close the claims that have lasted long enough, and store their addresses as ours."""
         for address, claim in watched.items():
             if trusts_master:
                 claim.open_until = min(claim.open_until, now + _OPEN_ON_BACKUP_S)
@@ -154,6 +167,11 @@ class ClaimWatch:
                 claim.open_until = -math.inf
             if trusts_master or math.isinf(claim.open_until):
                 self._known.settle([address])
+
+    def _end_quiet_times(
+        self, watched: dict[str, _Claim], now: float, *, is_following: bool
+    ) -> None:
+        """Allow the announcements that are held back. A backup needs them for its takeover."""
         ended = [
             address
             for address, claim in watched.items()
@@ -162,13 +180,6 @@ class ClaimWatch:
         for address in ended:
             watched[address].quiet_until = -math.inf
         self._sender.release(ended)
-        due = {address: claim for address, claim in watched.items() if claim.due_at <= now}
-        if not is_following:
-            self._probe(due)
-        for claim in due.values():
-            claim.steps += 1
-            claim.due_at = self._next_probe_at(claim, now)
-        self.start()
 
     def _probe(self, due: dict[str, _Claim]) -> None:
         if any(math.isfinite(claim.open_until) for claim in due.values()):

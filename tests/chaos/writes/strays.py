@@ -1,8 +1,8 @@
 """Finds the writes that a host has confirmed while it was not the master. It does no I/O.
 
-The programs are judged from outside, so the same rule holds for kubecarp and for keepalived. A host is the master while
-it has the address, until another host gets the address and confirms a write. A backup that is cut off from all clients
-thus replaces nobody, and a master that wakes from a pause has been replaced, whatever it believes.
+The programs are observed from outside, so the same rule holds for kubecarp and for keepalived. A host is the master
+while it has the address, until another host gets the address and confirms a write. A backup that is cut off from all
+clients thus replaces no host, and a master that wakes from a pause has been replaced, whatever its own state is.
 """
 
 from typing import NamedTuple

@@ -116,10 +116,10 @@ def ask(client, address=VIP4, timeout_s=5):
     return name
 
 
-def overheard(stranger, client, master, address=VIP4):
-    """Let ``master`` answer the requests of a client. Return how many of them arrive at the NIC of ``stranger``."""
+def overheard(observer, client, master, address=VIP4):
+    """Let ``master`` answer the requests of a client. Return how many of them arrive at the NIC of ``observer``."""
     count = 0
-    with stranger.namespace.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL)) as listener:
+    with observer.namespace.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(_ETH_P_ALL)) as listener:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
         server = ask(client, address)
         assert server == master.name, f"{server or 'no host'} answers {client.name} at {address}"
@@ -130,10 +130,10 @@ def overheard(stranger, client, master, address=VIP4):
     return count
 
 
-def assert_private(master, clients, stranger, addresses=(VIP4,)):
-    """The master answers each client, and the stranger receives none of the requests."""
+def assert_private(master, clients, observer, addresses=(VIP4,)):
+    """The master answers each client, and the observer receives none of the requests."""
     counts = {
-        (one.name, address): overheard(stranger, one, master, address) for one in clients for address in addresses
+        (one.name, address): overheard(observer, one, master, address) for one in clients for address in addresses
     }
     assert not any(counts.values()), counts
 

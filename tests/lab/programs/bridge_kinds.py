@@ -15,7 +15,7 @@ OTHER_VIP = "10.78.0.100"
 
 
 def _check_two_networks(lab, interface, guests, other_guests):
-    """Two groups have the same VHID. Each network has a client and a stranger on a, and the same on b."""
+    """Two groups have the same VHID. Each network has a client and an observer on a, and the same on b."""
     groups = [
         group("web", interface="vmbr0", **STEADY),
         group("other", interface=interface, addresses=[OTHER_VIP], **STEADY),
