@@ -203,8 +203,12 @@ def test_a_former_primary_that_has_restarted_gives_the_address_back_after_a_stal
     assert world.watch(30) == ["b"]
 
 
+NAMED_ROLE = {"name": "role", "role": "Primary"}
+IMPLIED_ROLE = {"name": "primary", "demotion": "Exclude"}
+
+
 @pytest.fixture
-def http_pair(world, monkeypatch):
+def http_pair(world, monkeypatch, request):
     """A pair whose check gets the status 503 unless the server is the primary."""
     run_attempt = monitor.run_attempt
 
@@ -213,7 +217,26 @@ def http_pair(world, monkeypatch):
         return attempt._replace(http_status=0 if attempt.passed else 503, exit_code=None)
 
     monkeypatch.setattr(monitor, "run_attempt", ask_wrapper)
-    return start(world, checks=[{"name": "role", "role": "Primary", "http_get": {"port": 9200}}])
+    check = getattr(request, "param", NAMED_ROLE)
+    return start(world, checks=[check | {"http_get": {"port": 9200}}])
+
+
+@pytest.mark.parametrize("was_primary", [False, True])
+@pytest.mark.parametrize(
+    "http_pair, writable_s", [(NAMED_ROLE, 8), (IMPLIED_ROLE, 8), (IMPLIED_ROLE, 2)], indirect=["http_pair"]
+)
+def test_a_single_503_does_not_move_the_address_to_a_stale_server(world, http_pair, writable_s, was_primary):
+    primary, stale = http_pair
+    if was_primary:
+        primary.service().exit_code, stale.service().exit_code = UNCLEAR, PRIMARY
+        primary, stale = stale, primary
+        world.run(20)
+    stale.service().exit_code = PRIMARY
+    assert world.watch(writable_s) == [primary.name]
+    primary.service().exit_code = UNCLEAR
+    assert world.watch(1) == [primary.name]
+    primary.service().exit_code = PRIMARY
+    assert world.watch(20) == [primary.name]
 
 
 def test_a_switchover_waits_for_one_http_answer_of_each_server_and_a_single_503_moves_nothing(world, http_pair):
