@@ -239,6 +239,19 @@ def test_a_single_503_does_not_move_the_address_to_a_stale_server(world, http_pa
     assert world.watch(20) == [primary.name]
 
 
+def test_a_restart_of_the_sidecar_does_not_make_a_stale_server_look_promoted(world, http_pair):
+    primary, stale = http_pair
+    stale.service().exit_code = PRIMARY
+    world.run(20)
+    stale.stop()
+    stale.start()
+    world.run(1.5)
+    primary.service().exit_code = UNCLEAR
+    assert world.watch(1) == [primary.name]
+    primary.service().exit_code = PRIMARY
+    assert world.watch(20) == [primary.name]
+
+
 def test_a_switchover_waits_for_one_http_answer_of_each_server_and_a_single_503_moves_nothing(world, http_pair):
     a, b = http_pair
     a.service().exit_code = REPLICA

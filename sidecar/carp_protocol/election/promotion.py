@@ -23,8 +23,8 @@ answered just before that it was in another role. Without that evidence, the mem
 
 A master needs several failed checks to lose its role. But from the first answer of its server that
 it is no primary, it advertises the number 0, so that the new primary of a switchover need not wait.
-Only a backup that has just gained the role accepts that number. Another one may have old data, and
-the master's server may only have had a hiccup.
+A backup accepts that number only if its own server has just changed from such an answer to the
+role. Otherwise it may have old data, and the master's server may only have had a brief fault.
 
 Only the numbers of other members raise a member's own. A primary that is cut off therefore cannot
 overtake its successor, however often its own check fails and passes again.
@@ -61,7 +61,7 @@ class Promotion:
         self.is_denied = False
         """Whether the server has just answered that it is no primary."""
         self._is_primary = False
-        self._primary_since = -math.inf
+        self._switchover_ends_at = -math.inf
         self._has_heard_master = False
         self._second_since = math.inf
         """When this member first heard a master while it was an unconfirmed primary."""
@@ -73,23 +73,20 @@ class Promotion:
             return None
         return _DENIED if self.is_denied else self.known.own or _NEVER_PROMOTED
 
-    def rank_of(self, master: Rank, now: float, config: GroupConfig) -> Rank:
+    def rank_of(self, master: Rank, now: float) -> Rank:
         """Return the rank with which a backup compares its own.
 
-        A denial counts only if this member's role is so new that it can be from a switchover. A
-        check without ``role`` has no such time limit, so its member never accepts a denial.
+        A denial counts only during a switchover. Otherwise the master keeps its last number.
         """
-        if master.promotion != _DENIED:
-            return master
-        switchover_s = _longest_switchover_s(config) if self._is_primary else math.inf
-        if math.isfinite(switchover_s) and now <= self._primary_since + switchover_s:
+        if master.promotion != _DENIED or now <= self._switchover_ends_at:
             return master
         return master._replace(promotion=self.known.highest_heard or _NEVER_PROMOTED)
 
-    def gain_role(self, now: float, *, is_witnessed: bool) -> None:
-        """Record that the member's check has begun to pass."""
+    def gain_role(self, now: float, config: GroupConfig, *, is_witnessed: bool) -> None:
+        """Record that the member's check has begun to pass. Call this before the denial ends."""
         self._is_primary = True
-        self._primary_since = now
+        if self.is_denied:
+            self._switchover_ends_at = now + _longest_switchover_s(config)
         self.is_unconfirmed = True
         self._second_since = math.inf
         if is_witnessed:

@@ -25,9 +25,11 @@ def apply_health(group: GroupState, health: HealthChecker) -> None:
 def _apply_role(group: GroupState, health: HealthChecker) -> None:
     checks = health.role_checks()
     all_pass = all(one.standing is HealthStatus.PASSING for one in checks)
+    # A check that has its role from its name must fail as often as any other before it counts.
+    names_role = all(one.names_role for one in group.config.health_checks if one.role)
     group.engine.set_primary(
         group.now(),
         is_primary=group.config.role is Role.PRIMARY and all_pass,
         is_witnessed={one.role_failure for one in checks} - {None} == {RoleFailure.OTHER_ROLE},
-        is_denied=any(one.denies_role for one in checks),
+        is_denied=names_role and any(one.denies_role for one in checks),
     )
