@@ -14,6 +14,7 @@ from typing import Any
 import yaml
 
 from carp_operator.api.crds import crds_yaml
+from carp_operator.yaml_output import yaml_text
 from tools.dashboard import dashboard
 
 CHART = Path(__file__).resolve().parents[1] / "charts" / "kubecarp"
@@ -36,7 +37,7 @@ def uncommented(text: str) -> str:
 def defaults_file(text: str) -> str:
     """Return the defaults that are commented out in values.yaml, which the templates apply."""
     defaults = _without(yaml.safe_load(uncommented(text)), yaml.safe_load(text))
-    return "# Made from values.yaml: make pages\n" + yaml.safe_dump(defaults, sort_keys=False)
+    return "# Made from values.yaml: make pages\n" + yaml_text(defaults)
 
 
 def _without(values: dict[str, Any], others: dict[str, Any]) -> dict[str, Any]:

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 
 import click
-import yaml
 
 from carp_common.documents.json_types import Json
 from carp_common.runtime.output import printable, write_document
@@ -16,6 +15,7 @@ from carp_operator.cli.importer.service_check import check_services
 from carp_operator.cli.importer.translation import translate
 from carp_operator.cli.static.manifests import read_documents
 from carp_operator.cli.text import count
+from carp_operator.yaml_output import yaml_text
 from carp_protocol.errors import ConfigError
 
 _HELP = """Prints the CarpPools that replace MetalLB, kube-vip with its cloud provider, or the L2
@@ -42,7 +42,6 @@ _NO_POOL = (
     "kube-vip's ConfigMap kubevip. If yours are elsewhere, name each file or folder with "
     "its own -f. Subfolders are not read"
 )
-_DUMPER = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
 
 @click.command("import", help=_HELP, short_help="print CarpPools for MetalLB, kube-vip or Cilium")
@@ -75,7 +74,7 @@ def command(session: Session, files: Sequence[str]) -> int:
         return _give_up([error])
     if not manifests:
         return _give_up([*report.notes, *report.differences, f"kubectl carp import {_NO_POOL}"])
-    write_document(yaml.dump_all(manifests, Dumper=_DUMPER, sort_keys=False))
+    write_document(yaml_text(*manifests))
     _write_report(manifests, report)
     return FAILED if report.differences or report.services else DONE
 
