@@ -1,6 +1,7 @@
 """The operator's watches when CRDs come late or are replaced, and when connections die silently."""
 
 import contextlib
+import time
 from collections import Counter
 from collections.abc import Iterator
 from http import HTTPStatus
@@ -116,27 +117,33 @@ def test_the_operator_replaces_watches_that_die_silently(
         namespace.run("nft", "delete", "table", "inet", "dead")
 
 
-def test_a_start_lists_each_kind_once(bare_plane: ControlPlane, crds: list[Json], tmp_path: Path) -> None:
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("idle_s", [0, pytest.param(90, marks=pytest.mark.acceptance)])
+def test_a_start_lists_each_kind_once_and_an_idle_operator_not_again(
+    bare_plane: ControlPlane, crds: list[Json], tmp_path: Path, idle_s: int
+) -> None:
     """The audit log of the API server records only ServiceAccounts, so this operator is one."""
     bare_plane.install(crds)
-    account = {"name": "counted", "namespace": NAMESPACE}
+    name = f"counted-{idle_s}"
+    account = {"name": name, "namespace": NAMESPACE}
     bare_plane.api.create({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": account})
     bare_plane.kubectl(
         "create",
         "clusterrolebinding",
-        "counted",
+        name,
         "--clusterrole=cluster-admin",
-        f"--serviceaccount={NAMESPACE}:counted",
+        f"--serviceaccount={NAMESPACE}:{name}",
     )
-    user = {"token": bare_plane.token("counted", NAMESPACE)}
+    user = {"token": bare_plane.token(name, NAMESPACE)}
     config = kubeconfig(tmp_path / "config", LOCAL_SERVER, bare_plane.ca, user)
     operator = Operator(bare_plane, config, tmp_path).start("--no-leader-election")
     try:
         wait_until(lambda: operator.figures()["carp_operator_leader"] == 1, LONG_S, "every watch is open")
-        serve(bare_plane, "counted")
+        serve(bare_plane, name)
+        time.sleep(idle_s)
     finally:
         operator.stop()
-    requests = bare_plane.requests_of("counted", NAMESPACE)
+    requests = bare_plane.requests_of(name, NAMESPACE)
     lists = [one for one in requests if one["verb"] == "list" and one["responseStatus"]["code"] == HTTPStatus.OK]
     kinds = Counter(one["objectRef"]["resource"] for one in lists)
     assert kinds == dict.fromkeys(

@@ -78,6 +78,9 @@ async def configure(settings: kopf.OperatorSettings, **_: Any) -> None:
     settings.watching.chunk_size = PAGE_SIZE
     settings.watching.server_timeout = SERVER_TIMEOUT_S
     settings.watching.client_timeout = SERVER_TIMEOUT_S + 30
+    # An idle API server may send no bookmarks, and after each reconnect we list all objects.
+    # TCP keepalive detects a dead server.
+    settings.watching.inactivity_timeout = SERVER_TIMEOUT_S + 60
     settings.watching.connect_timeout = CONNECT_TIMEOUT_S
     settings.watching.reconnect_backoff = RECONNECT_S
     settings.networking.connect_timeout = CONNECT_TIMEOUT_S
