@@ -6,6 +6,7 @@ test_control.py has the same for the control socket.
 import asyncio
 import contextlib
 import gc
+import itertools
 import select
 import socket
 import threading
@@ -111,6 +112,17 @@ async def test_a_hundred_groups_can_be_probed_at_once():
     async with served(FakeDaemon(*(group_status(name, master=None) for name in names))) as address:
         answers = await asyncio.gather(*(get(address, f"/groups/{name}/master") for name in names))
         assert answers == [(503, "BACKUP\n")] * 100
+
+
+async def test_255_groups_can_be_probed_once_a_second(monkeypatch):
+    clock = itertools.count(step=1 / 255)
+    take = webserver.TokenBucket.take
+    monkeypatch.setattr(webserver.TokenBucket, "take", lambda bucket, _now: take(bucket, next(clock)))
+    monkeypatch.setattr(webserver, "_PAUSE_S", 0)
+    async with served(FakeDaemon(group_status("web", master=None))) as address:
+        for _ in range(7):
+            answers = await asyncio.gather(*(get(address, "/groups/web/master") for _ in range(50)))
+            assert answers == [(503, "BACKUP\n")] * 50
 
 
 @pytest.mark.parametrize("path", ["/groups/intranet/master", "/metrics", "/readyz", "/unknown"])
