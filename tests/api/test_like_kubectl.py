@@ -3,6 +3,8 @@
 import base64
 import json
 import os
+import select
+import shutil
 import socket
 import ssl
 import subprocess
@@ -25,6 +27,8 @@ NODE = "/api/v1/nodes/node-1"
 WRITE = ("maintenance", "node-1", "on", "--no-wait")
 STAGING, PRODUCTION, PLAIN, PROXY, CLOSED = 6001, 6002, 6003, 6004, 6005
 """Ports in the network namespace of the test."""
+LATE_S = 8
+"""Longer than the plugin waits for a silent server."""
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
@@ -40,7 +44,8 @@ class Recorder(BaseHTTPRequestHandler):
         path = self.path.partition("?")[0]
         is_tls = isinstance(self.connection, ssl.SSLSocket)
         headers = [(name.lower(), value) for name, value in self.headers.items()]
-        self.server.site.requests.append(
+        # The plugin first asks whether the server is there.
+        (self.server.site.probes if path.endswith("/livez") else self.server.site.requests).append(
             {
                 "method": self.command,
                 "port": self.connection.getsockname()[1],
@@ -53,8 +58,10 @@ class Recorder(BaseHTTPRequestHandler):
         if path.endswith("/slow"):
             self.rfile.read(1)  # Returns when the client gives up.
             return
+        if path.endswith("/late"):
+            time.sleep(LATE_S)
         body = json.dumps({"metadata": {"name": "node-1"}, "items": []}).encode()
-        self.send_response(200)
+        self.send_response(401 if self.headers["Authorization"] == "Bearer expired" else 200)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
@@ -71,7 +78,7 @@ class Site:
 
     def __init__(self, home, namespace):
         self.home, self.namespace = home, namespace
-        self.requests, self.servers, self.wrapper = [], [], []
+        self.requests, self.probes, self.servers, self.wrapper = [], [], [], []
         self.authority = Authority(home)
         self.authority.issue("alice", "alice")
         self.authority.issue("bob", "bob")
@@ -117,6 +124,7 @@ class Site:
 
     def run(self, *argv):
         self.requests.clear()
+        self.probes.clear()
         return subprocess.run(
             self.command(*argv), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=False
         )
@@ -132,8 +140,9 @@ class Site:
         assert "a bug" not in ours.stderr
         if port:
             assert [self.requests[0], self.requests[-1]] == [expected[0], expected[0] | {"method": "PATCH"}]
+            assert self.probes == [expected[0] | {"path": expected[0]["path"].replace(NODE, "/livez")}]
         else:
-            assert not self.requests
+            assert not self.requests + self.probes
         assert not list((self.home / "tmp").iterdir())
         return ours
 
@@ -337,3 +346,77 @@ def test_the_proxy_is_private_and_ends_with_a_killed_plugin(site, is_script):
     with client:
         assert client.recv(1) == b""
     wait_until(lambda: not folder.exists(), 10, "the socket is removed")
+
+
+MISSING_LOGIN = {"exec": login("")["exec"] | {"command": "kubelogin-x", "installHint": "Ask the help desk."}}
+
+
+@pytest.mark.parametrize(
+    "user, theirs, ours",
+    [
+        ({"token": ""}, ["Please enter Username"], ["you are not logged in", "no credentials for context staging"]),
+        ({"token": "expired"}, ["must be logged in to the server"], None),
+        (MISSING_LOGIN, ["executable kubelogin-x not found", "Ask the help desk."], None),
+        (login("echo 'no such realm' >&2; exit 3"), ["no such realm", "executable sh failed with exit code 3"], None),
+    ],
+    ids=["logged out", "expired", "no credential plugin", "failing credential plugin"],
+)
+def test_a_login_problem_is_named_as_kubectl_names_it(site, user, theirs, ours):
+    site.write("staging", STAGING, ".kube/config", user=user)
+    kubectl, plugin = site.run("kubectl", "get", "--raw", NODE), site.run(PLUGIN, "status")
+    assert all(text in kubectl.stdout + kubectl.stderr for text in theirs), kubectl
+    assert all(plugin.stderr.count(text) == 1 for text in ours or theirs), plugin.stderr
+    assert (plugin.returncode, "cannot be reached" in plugin.stderr) == (1, False)
+
+
+def test_a_credential_plugin_gets_a_terminal_if_the_user_has_one(site):
+    script = f"test -t 0 && test -t 2 && printf 'Code: ' >&2 && read code && test $code = 42 && echo '{CREDENTIAL}'"
+    site.write("staging", STAGING, ".kube/config", user={"exec": login(script)["exec"] | {"interactiveMode": "Always"}})
+    screen, terminal = os.openpty()
+    with open(screen, "r+b", buffering=0) as user, open(terminal) as _:
+        user.write(b"42\n")
+        done = subprocess.run(site.command(PLUGIN, *WRITE), stdin=terminal, stderr=terminal, timeout=60, check=False)
+        assert (done.returncode, b"Code: " in user.read(4096)) == (0, True)
+
+
+@pytest.mark.parametrize("user", [None, login(f"echo '{CREDENTIAL}'")], ids=["token", "credential plugin"])
+def test_a_silent_server_is_given_up_within_10_s(site, user):
+    """Its kernel accepts the connection, so the test knows when the waiting begins."""
+    site.write("staging", CLOSED, ".kube/config", user=user)
+    with (
+        site.namespace.call(lambda: socket.create_server(("127.0.0.1", CLOSED))) as server,
+        subprocess.Popen(site.command(PLUGIN, "status"), stderr=subprocess.PIPE, text=True) as plugin,
+    ):
+        assert select.select([server], [], [], 60)[0]
+        began = time.monotonic()
+        _, errors = plugin.communicate(timeout=60)
+    assert time.monotonic() - began < 10
+    assert errors.startswith(f"kubectl carp: the API server {url(CLOSED)} cannot be reached: no answer within 7 s")
+
+
+def test_a_slow_login_and_a_slow_response_are_not_silence(site):
+    site.write("staging", STAGING, ".kube/config", user=login(f"sleep {LATE_S}; echo '{CREDENTIAL}'"))
+    done = site.run(PLUGIN, "maintenance", "late")
+    assert (done.returncode, site.requests[0]["path"]) == (0, "/api/v1/nodes/late"), done.stderr
+
+
+def test_the_defaults_of_a_kuberc_do_not_change_what_the_plugin_asks_of_kubectl(site):
+    defaults = {
+        "proxy": {"port": "8080", "api-prefix": "/k8s/", "reject-methods": "PATCH", "accept-hosts": "^laptop$"},
+        "config view": {"minify": "true", "output": "yaml"},
+    }
+    preference = {"apiVersion": "kubectl.config.k8s.io/v1beta1", "kind": "Preference"}
+    preference["defaults"] = [
+        {"command": command, "options": [{"name": name, "default": value} for name, value in options.items()]}
+        for command, options in defaults.items()
+    ]
+    (site.home / ".kube/kuberc").write_text(json.dumps(preference))
+    site.environment["KUBECONFIG"] = "staging:production"
+    assert "production" not in site.run("kubectl", "config", "view").stdout, "kubectl obeys the file"
+    site.compare("--context=production", port=PRODUCTION)
+
+
+def test_the_kubectl_that_names_itself_comes_before_that_of_the_path(site):
+    (site.home / "other/kubectl").symlink_to(shutil.which("false"))
+    site.environment |= {"PATH": site.home / "other", "KUBECTL_PATH": find("kubectl")}
+    assert site.run(PLUGIN, "--kubeconfig=staging", *WRITE).returncode == 0

@@ -183,7 +183,8 @@ def _error_message(error: OperatorError, session: Session) -> str:
     If the API server is unreachable, the libraries wrap the cause in several layers of text. We
     replace those with the message of the innermost OSError.
     """
-    if not _is_unreachable(error) or hasattr(error.__cause__, "status"):  # kubectl has said why.
+    is_explained = error.__cause__ is None or hasattr(error.__cause__, "status")
+    if not _is_unreachable(error) or is_explained:
         return str(error).replace(".;", ";")
     cause: BaseException | None = error
     detail = ""

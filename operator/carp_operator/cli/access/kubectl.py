@@ -6,6 +6,7 @@ pods, and a copy of those rules would differ somewhere. So the plugin has none. 
 """
 
 import atexit
+import contextlib
 import os
 import re
 import select
@@ -13,6 +14,7 @@ import shutil
 import subprocess
 import tempfile
 import threading
+import tty
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from io import BufferedReader
@@ -27,11 +29,26 @@ from carp_operator.api.errors import OperatorError
 
 _START_TIMEOUT_S = 30.0
 _POD_TOKEN = Path("/var/run/secrets/kubernetes.io/serviceaccount/token")
-_LOG_LINE = re.compile(rb"(?m)^[EIW]\d{4} \d\d:\d\d:.*\n?")
+_LOG_LINE = re.compile(rb"(?m)^[EIW]\d{4} \d\d:\d\d:(?:.*getting credentials(?s:.*)|.*\n?)")
+"""An entry of kubectl's log. That about a missing credential plugin has several lines."""
 _HEALTH_CHECK = {"HTTP2_READ_IDLE_TIMEOUT_SECONDS": "5", "HTTP2_PING_TIMEOUT_SECONDS": "5"}
 """Makes kubectl drop the connection to a dead API server after 10 s, instead of 45 s."""
 _CLEAN_UP = 'read -r _; kill -s TERM -- "-$1" || kill "$1"; command -p rm -r "$2"'
 """Waits for the end of its input, which comes however the plugin ends, even with SIGKILL."""
+
+# The user's kuberc may give these options other defaults. We do not switch it off, because it also
+# says which credential plugins may run. The proxy's filter is against browsers, which cannot reach
+# a Unix socket, and the socket excludes any port but the default one.
+_VIEW = ("config", "view", "--output=json", "--minify=false", "--raw=false", "--flatten=false")
+_PROXY = (
+    "proxy",
+    "--append-server-path",
+    "--port=8001",
+    "--api-prefix=/",
+    "--www=",
+    "--disable-filter",
+)
+EXEC = ("exec", "--stdin=false", "--tty=false")
 
 Options = Mapping[str, Sequence[str]]
 """The values of kubectl's options, by their names without the dashes."""
@@ -64,9 +81,14 @@ def arguments(options: Options) -> list[str]:
     return [f"--{name}={value}" for name, values in options.items() for value in values]
 
 
+def program() -> str:
+    """Return the kubectl that has started the plugin if it says so, or else that of the PATH."""
+    return shutil.which(os.environ.get("KUBECTL_PATH", "")) or "kubectl"
+
+
 def is_installed() -> bool:
-    """Whether kubectl is in the PATH."""
-    return shutil.which("kubectl") is not None
+    """Whether there is a kubectl to run."""
+    return shutil.which(program()) is not None
 
 
 def require_plain_pod(options: Options) -> None:
@@ -138,7 +160,7 @@ def find_target(options: Options) -> Target:
 def _view(options: Sequence[str]) -> _Kubeconfig:
     try:
         done = subprocess.run(
-            ["kubectl", *options, "config", "view", "--output=json"],
+            [program(), *options, *_VIEW],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=_START_TIMEOUT_S,
@@ -163,8 +185,29 @@ def _server_of_pod() -> str:
     return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
 
 
-def start_proxy(options: Options, *, may_log_in: bool) -> str:
-    """Start a proxy that ends with this process, and return its socket. Raises NoCluster.
+@dataclass(frozen=True, slots=True)
+class Proxy:
+    """A running ``kubectl proxy``."""
+
+    socket: str
+    pid: int
+    may_log_in: bool
+
+    def is_logging_in(self) -> bool:
+        """Whether a credential plugin may be running. Only Linux lists the child processes."""
+        if not self.may_log_in:
+            return False
+        try:
+            children = [
+                one.read_text() for one in Path(f"/proc/{self.pid}").glob("task/*/children")
+            ]
+        except OSError:
+            return True
+        return not children or any(children)
+
+
+def start_proxy(options: Options, target: Target) -> Proxy:
+    """Start a proxy that ends with this process. Raises NoCluster.
 
     kubectl can be a script that runs the real program as a child, so its whole process group has
     to end. It gets its own group unless a credential plugin may need the terminal.
@@ -172,15 +215,17 @@ def start_proxy(options: Options, *, may_log_in: bool) -> str:
     try:
         folder = tempfile.mkdtemp(prefix="kubectl-carp-")
         path = f"{folder}/api"
-        serve = ["proxy", f"--unix-socket={path}", "--append-server-path"]
-        # kubectl keeps our stdin, because a credential plugin may ask the user for a password.
+        # A credential plugin may ask the user for a password, and may insist on a terminal.
+        errors, their_errors = _terminal() if target.may_log_in and os.isatty(2) else os.pipe()
         proxy = subprocess.Popen(
-            ["kubectl", *arguments(options), *serve],
+            [program(), *arguments(options), *_PROXY, f"--unix-socket={path}"],
+            stdin=None if target.may_log_in else subprocess.DEVNULL,
             stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
+            stderr=their_errors,
             env=_HEALTH_CHECK | dict(os.environ),
-            start_new_session=not may_log_in,
+            start_new_session=not target.may_log_in,
         )
+        os.close(their_errors)
         cleaner = subprocess.Popen(
             ["/bin/sh", "-c", _CLEAN_UP, "sh", str(proxy.pid), folder],
             stdin=subprocess.PIPE,
@@ -191,13 +236,32 @@ def start_proxy(options: Options, *, may_log_in: bool) -> str:
     except OSError as error:
         raise NoCluster(f"`kubectl proxy` does not start: {error}") from error
     atexit.register(_stop, proxy, cleaner)
-    output, errors = cast("tuple[BufferedReader, BufferedReader]", (proxy.stdout, proxy.stderr))
+    output = cast("BufferedReader", proxy.stdout)
     if not select.select([output], [], [], _START_TIMEOUT_S)[0]:
         raise NoCluster(f"`kubectl proxy` has not started within {_START_TIMEOUT_S:g} s")
-    if not output.read1():  # It prints one line when it listens.
-        raise NoCluster(_message(errors.read1()))
-    threading.Thread(target=_relay, args=(os.dup(errors.fileno()),), daemon=True).start()
-    return path
+    line = output.read1()  # It prints one line when it listens.
+    if not line:
+        raise NoCluster(_message(_read(errors)))
+    if line.startswith(b"Please enter Username"):
+        raise NoCluster(
+            f"you are not logged in: the kubeconfig has no credentials for {target}; "
+            "log in, or choose another user with --user or --context"
+        )
+    threading.Thread(target=_relay, args=(errors,), daemon=True).start()
+    return Proxy(path, proxy.pid, target.may_log_in)
+
+
+def _terminal() -> tuple[int, int]:
+    """Return both ends of a pseudo-terminal that changes no byte."""
+    reader, writer = os.openpty()
+    tty.setraw(writer)
+    return reader, writer
+
+
+def _read(errors: int) -> bytes:
+    with contextlib.suppress(OSError):  # A pseudo-terminal ends with an error.
+        return os.read(errors, 65536)
+    return b""
 
 
 def _stop(proxy: "subprocess.Popen[bytes]", cleaner: "subprocess.Popen[bytes]") -> None:
@@ -207,7 +271,7 @@ def _stop(proxy: "subprocess.Popen[bytes]", cleaner: "subprocess.Popen[bytes]") 
 
 def _relay(errors: int) -> None:
     """Show the prompts of a credential plugin, without kubectl's log of failed requests."""
-    while text := os.read(errors, 65536):
+    while text := _read(errors):
         os.write(2, _LOG_LINE.sub(b"", text))
 
 

@@ -20,7 +20,7 @@ def run_sidecar(
     """
     options = kubectl.arguments(session.pinned_options)
     return subprocess.run(
-        ["kubectl", *options, "exec", *target, "--", "carp-sidecar", *arguments],
+        [kubectl.program(), *options, *kubectl.EXEC, *target, "--", "carp-sidecar", *arguments],
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
