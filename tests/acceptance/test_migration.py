@@ -159,3 +159,26 @@ def test_imported_pools_keep_each_address_and_choose_as_metallb_did(tmp_path: Pa
         assert all(name in shown for name in POOLS)
         new = create(cluster, [web(namespace, f"new-{tier}", tier) for namespace, tier in KINDS])
         assert list(map(pool_of, new.values())) == chosen
+
+
+def test_a_pool_outside_the_subnet_of_the_nodes_answers_as_it_did_with_metallb(tmp_path: Path) -> None:
+    """The client is the router, which has the pool's network on the link of the nodes."""
+    metallb = MetalLB()
+    with contextlib.closing(RealCluster(images=metallb.images())) as cluster:
+        metallb.prepare(cluster)
+        cluster.apply(metallb.resource("IPAddressPool", "routed", addresses=["10.77.3.0/28"], avoidBuggyIPs=True))
+        cluster.client.namespace.ip("route add 10.77.3.0/24 dev eth0")
+        (old,) = create(cluster, [web("default", "old", address_pool="routed")]).values()
+        wait_until(lambda: ask(cluster, old), READY_S, "MetalLB serves the address", 0.5)
+        cluster.install()
+
+        run_guide(cluster.plane, IMPORT + MOVES["MetalLB"][0], tmp_path)
+
+        wait_until(lambda: cluster.holders(old) and ask(cluster, old), READY_S, "kubecarp serves the address", 0.5)
+        (new,) = create(cluster, [web("default", "new", address_pool="routed")]).values()
+        wait_until(lambda: ask(cluster, new), READY_S, "a new Service answers", 0.5)
+        (master,) = cluster.holders(old)
+        run_guide(cluster.plane, "kubectl carp handover default/old", tmp_path)
+        wait_until(
+            lambda: master not in cluster.holders(old) and ask(cluster, old), READY_S, "a successor answers", 0.5
+        )

@@ -1,5 +1,6 @@
 """``kubectl carp import`` reads a real API server, which then accepts the pools."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -47,6 +48,20 @@ def test_the_api_server_accepts_the_pools_of_each_sample(control_plane: ControlP
     for sample in SAMPLES:
         output = run_guide(control_plane, f"kubectl carp import -f {sample} || test $? = 1", tmp_path)
         assert control_plane.run("kubectl", "apply", "--dry-run=server", "-f", "-", stdin=output)
+
+
+def test_names_and_labels_that_resemble_numbers_are_stored_as_written(
+    control_plane: ControlPlane, tmp_path: Path
+) -> None:
+    labels = {"a": "y", "b": "08", "c": "4512e07", "n": "1.10"}
+    allocation = {"serviceSelectors": [{"matchLabels": labels}]}
+    pool = custom(
+        "metallb.io/v1beta1", "IPAddressPool", "0800", addresses=["192.0.2.0/28"], serviceAllocation=allocation
+    )
+    (tmp_path / "pool.json").write_text(json.dumps(pool))
+    output = run_guide(control_plane, "kubectl carp import -f pool.json || test $? = 1", tmp_path)
+    stored = json.loads(control_plane.run("kubectl", "apply", "--dry-run=server", "-o=json", "-f", "-", stdin=output))
+    assert (stored["metadata"]["name"], stored["spec"]["serviceSelector"]["matchLabels"]) == ("0800", labels)
 
 
 def test_an_unreadable_cluster_has_the_exit_code_2(control_plane: ControlPlane, tmp_path: Path) -> None:

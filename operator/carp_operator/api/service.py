@@ -44,11 +44,19 @@ _SHARE_ANNOTATIONS = (
     "metallb.io/allow-shared-ip",
     "metallb.universe.tf/allow-shared-ip",
     "lbipam.cilium.io/sharing-key",
+    "io.cilium/lb-ipam-sharing-key",
 )
 """The annotations that can hold a sharing key: ours first, followed by those of other load
 balancers."""
 _KUBE_VIP_MARKS = ("kube-vip.io/loadbalancerIPs", "kube-vip.io/vipHost")
 """The annotations by which a Service shows that kube-vip has served it."""
+READ_ANNOTATIONS = (
+    *_ADDRESS_ANNOTATIONS,
+    *_POOL_ANNOTATIONS,
+    *_SHARE_ANNOTATIONS,
+    *_KUBE_VIP_MARKS,
+)
+"""The annotations that decide which address a Service gets."""
 CLEANUP_FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
 """The finalizer that a load balancer removes when a Service no longer needs it. We never add it."""
 _WAITING = "waiting"

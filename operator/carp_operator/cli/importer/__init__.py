@@ -6,9 +6,10 @@ result. Whatever is not translated exactly goes into the ``Report``.
 
 The command exits with 0 if it translated everything and each Service keeps its address, with 1 if
 it lists something to review, and with 2 if it could not read its input or found no pool. The check
-covers the nodes' subnets and interfaces once kubecarp is installed, but not the addresses in the
+covers the nodes' subnets and interfaces if the input has CarpNodes, but not the addresses in the
 API server's certificate.
 
 A pool gets ``shareAcrossNamespaces`` if Services of different namespaces share one of its
-addresses. A pool that nothing announces on layer 2 is left out.
+addresses, and an interface if it is outside the nodes' subnets (``interfaces``). A pool that
+nothing announces on layer 2 is left out.
 """

@@ -27,6 +27,10 @@ from carp_operator.cli.text import listed
 from carp_protocol.settings.reader import pattern_problem
 
 NO_BGP = "kubecarp has no BGP; keep the old program for the addresses that routers learn this way"
+ONLY_ONE_CLASS = (
+    "kubecarp also serves the Services without a loadBalancerClass; if another program does that, "
+    "set the Helm value loadBalancer.classless=false"
+)
 _MAX_PREFERENCES = GROUP_FIELDS["preferredNodes"]["maxItems"]
 
 
@@ -75,14 +79,21 @@ def _interface(
         return {}
     names = sorted({name for one in announcements for name in one.interfaces})
     patterns = sorted({pattern for one in announcements for pattern in one.patterns})
-    if len(names) == 1 and not patterns:
-        return {"name": names[0]}
     if len(names + patterns) > 1:
         report.differs(
             pool.place,
             f"is announced on {listed(names + patterns)}, but a node of kubecarp uses one of them, "
             "preferably that in the subnet of the address; check that your clients are there",
         )
+    return interface_among(pool, names, patterns, report)
+
+
+def interface_among(
+    pool: PoolDraft, names: Sequence[str], patterns: Sequence[str], report: Report
+) -> dict[str, str]:
+    """Return the ``group.interface`` that allows these names and patterns, if there is one."""
+    if len(names) == 1 and not patterns:
+        return {"name": names[0]}
     pattern = "|".join([*(f"^{re.escape(name)}$" for name in names), *patterns])
     if problem := pattern_problem(pattern):
         report.differs(

@@ -26,6 +26,7 @@ _OLD_METALLB_CONFIG_MAPS = ("config", "metallb")
 _NEEDED = {"Service": paths.services(), "Namespace": paths.namespaces()}
 _HELPFUL = {
     "DaemonSet": paths.daemon_sets(),
+    "Deployment": paths.deployments(),
     "Pod": paths.pods("kube-system"),
     "Node": paths.nodes(),
     "CarpNode": paths.carp_nodes(),

@@ -21,9 +21,9 @@ from carp_protocol.errors import ConfigError
 _HELP = """Prints the CarpPools that replace MetalLB, kube-vip with its cloud provider, or the L2
 announcements of Cilium. It reads the cluster, or only the files that you name, and changes nothing.
 
-The report on standard error names each setting that has no exact counterpart, and each Service that
-would lose or change its address. Stop the old program before you apply the pools, as
-docs/how-to/migrate-services.md describes.
+The report on standard error names each setting and annotation that is unknown or has no exact
+counterpart, and each Service that would lose or change its address. Stop the old program before you
+apply the pools, as docs/how-to/migrate-services.md describes.
 
 \b
 exit codes:
@@ -35,7 +35,7 @@ exit codes:
 examples:
   kubectl carp import > pools.yaml
   kubectl carp import -f metallb.yaml > pools.yaml
-  kubectl get services,namespaces -A -o yaml | kubectl carp import -f metallb.yaml -f -
+  kubectl get services,namespaces,nodes,carpnodes -A -o yaml | kubectl carp import -f lb.yaml -f -
 """
 _NO_POOL = (
     "found no pool to import; it looks for IPAddressPools, CiliumLoadBalancerIPPools and "
@@ -98,8 +98,8 @@ def _write_report(manifests: Sequence[Json], report: Report) -> None:
         summary += f"{count(len(report.differences), 'setting')} could not be translated exactly"
     else:
         summary += "Everything was translated"
-    if report.services:
-        summary += f". {count(len(report.services), 'Service needs', 'Services need')} attention"
+    if services := {problem.place for problem in report.services}:
+        summary += f". {count(len(services), 'Service needs', 'Services need')} attention"
     _write_lines([*report.differences, *report.services, *report.notes, summary])
 
 

@@ -20,9 +20,8 @@ from carp_operator.api.group import read_addresses
 from carp_operator.api.pool import AddressRange
 from carp_operator.api.selector import Selector
 from carp_operator.api.service import Service
-from carp_operator.cli.importer.announcements import NO_BGP, Announcement, announce
+from carp_operator.cli.importer.announcements import NO_BGP, ONLY_ONE_CLASS, Announcement, announce
 from carp_operator.cli.importer.draft import PoolDraft
-from carp_operator.cli.importer.objects import DaemonSet, Pod, PodSpec
 from carp_operator.cli.importer.ranges import (
     MAX_RANGES,
     merged,
@@ -38,24 +37,92 @@ from carp_operator.cli.importer.selectors import (
     namespaces_named,
     parse_selectors,
 )
+from carp_operator.cli.importer.workloads import find_programs
 from carp_operator.services.pools import Address
 
 CONFIG_MAPS = ("kubevip", "plndr")
 """The default name of the cloud provider's ConfigMap, and its former one."""
 _GLOBAL = "global"
 _KEY = re.compile(r"(cidr|range|allow-share|interface)-(.+)")
-_SERVICES_SWITCH = "svc_enable"
+_PROGRAM = re.compile(r"svc_enable|kube-vip(-iptables)?[:@]")
+"""Matches a variable or the image of kube-vip."""
+_CLOUD_PROVIDER = re.compile(r"kube-vip-cloud-provider[:@]")
 _TRUE = ("1", "t", "T", "true", "True", "TRUE")
+_NO_UPNP = "kubecarp has no UPnP; forward the ports on your router"
 _WITHOUT_COUNTERPART = {
     "bgp_enable": NO_BGP,
     "vip_routingtable": "kubecarp has no routing table mode; keep kube-vip if you need the routes",
     "vip_wireguard": "kubecarp has no WireGuard mode; keep kube-vip for those addresses",
-    "enableUPNP": "kubecarp has no UPnP; forward the ports on your router",
+    "enable_upnp": _NO_UPNP,
+    "enableUPNP": _NO_UPNP,  # Its former name.
+    "lb_enable": "kubecarp does not balance the API's requests; the master's API server gets all",
+    "lb_class_only": ONLY_ONE_CLASS,
+    "enable_node_labeling": (
+        "kubecarp does not set kube-vip's labels on the nodes; change whatever selects by them"
+    ),
+    "disable_service_updates": (
+        "kubecarp writes the address into the status of a Service; stop any program that does too"
+    ),
     "cp_enable": (
         "these pods also have the address of your control plane, which no CarpPool takes over; "
         "before you stop them, see docs/how-to/migrate-services.md#move-the-control-plane"
     ),
 }
+"""The switches whose effect is lost if they are on."""
+_PREFIX_LENGTHS = ("vip_subnet", "vip_cidr")
+_READ = (
+    *("svc_enable", "vip_interface", "vip_servicesinterface", "config_file"),
+    *_PREFIX_LENGTHS,
+    *_WITHOUT_COUNTERPART,
+)
+_WITHOUT_EFFECT = (
+    # These concern only kube-vip's own operation and its election.
+    *("vip_arp", "vip_nodename", "vip_loglevel", "vip_logformat", "vip_logtimestampformat"),
+    *("instance_name", "prometheus_server", "enable_pprof", "pprof_server", "health_check_port"),
+    *(
+        "k8s_config_file",
+        "kubernetes_addr",
+        "enable_endpoints",
+        "iptables_backend",
+        "debounce_time",
+    ),
+    *("vip_leaderelection", "vip_leasename", "vip_leaseduration", "vip_leaseannotations"),
+    *(
+        "vip_renewdeadline",
+        "vip_retryperiod",
+        "vip_loseleadership*",
+        "svc_election",
+        "svc_leasename",
+    ),
+    *("per_service_election_on_demand", "vip_preserve_on_leadership_loss", "cp_namespace"),
+    # These need a switch above, or a request of a Service, which is reported.
+    *("address", "vip_address", "port", "vip_ddns", "dns_mode", "cp_detect", "lb_port"),
+    *("lb_fwdmethod", "control_plane_health_check_*", "bgp_*", "mpbgp_*", "zebra_*"),
+    *("vip_routingtableid", "vip_routingtabletype", "vip_routingprotocol", "vip_cleanroutingtable"),
+    *("dhcp_mode", "dhcp_backoff_attempts", "lb_class_name", "lb_class_legacy_handling"),
+    *("egress_podcidr", "egress_servicecidr", "egress_withnftables", "egress_clean"),
+    "egress_verification_interval",
+)
+_VARIABLE_OF_OPTION = {
+    "--services": "svc_enable",
+    "--interface": "vip_interface",
+    "--serviceInterface": "vip_servicesinterface",
+    "--controlplane": "cp_enable",
+    "--address": "address",
+    "--arp": "vip_arp",
+    "--bgp": "bgp_enable",
+    "--table": "vip_routingtable",
+    "--wireguard": "vip_wireguard",
+    "--leaderElection": "vip_leaderelection",
+    "--servicesElection": "svc_election",
+    "--log": "vip_loglevel",
+    "--prometheusHTTPServer": "prometheus_server",
+    "--config-file": "config_file",
+}
+_CLOUD_PROVIDER_SETTINGS = (
+    *("--leader-elect*", "--v", "KUBEVIP_NAMESPACE", "KUBEVIP_CONFIG_MAP"),
+    *("KUBEVIP_ENABLE_LOADBALANCERCLASS", "KUBEVIP_CUSTOM_LOADBALANCERCLASS_NAME"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +150,7 @@ def translate(source: Input, report: Report) -> list[PoolDraft]:
         message = f"is left out, because {settings.place} is used; name the right one with -f"
         report.differs(other.place, message)
     _report_other_keys(settings, report)
+    _report_cloud_provider(source, report)
     drafts = _range_pools(settings, source.services, report)
     if announcements and not drafts:
         report.note(
@@ -201,33 +269,55 @@ def _addresses(service: Service) -> tuple[Address, ...]:
 
 def _announcements(source: Input, report: Report) -> Iterator[Announcement]:
     """Yield the nodes and the interface of each DaemonSet or static pod that serves Services."""
-    for place, pod in _pods(source):
-        variables = {one.name: one.value for container in pod.containers for one in container.env}
-        if variables.get(_SERVICES_SWITCH) not in _TRUE:
+    for program in find_programs(source, _PROGRAM):
+        # Names in capitals, such as TZ, are not kube-vip's. A variable overrules its option.
+        settings = {
+            _VARIABLE_OF_OPTION.get(name, name): value
+            for name, value in program.settings().items()
+            if not name.isupper()
+        }
+        if program.container.env_from:
+            program.report_elsewhere("envFrom", report)
+        for name, value in settings.items():
+            if name == "config_file" or (value is None and name in _READ):
+                program.report_elsewhere(name, report)
+        if settings.get("svc_enable") not in _TRUE:
             continue
+        program.report_unknown(settings, (*_READ, *_WITHOUT_EFFECT), report)
         for name, message in _WITHOUT_COUNTERPART.items():
-            if variables.get(name) in _TRUE:
-                report.differs(f"{place}: {name}", message)
-        interface = variables.get("vip_servicesinterface") or variables.get("vip_interface")
+            if settings.get(name) in _TRUE:
+                report.differs(f"{program.place}: {name}", message)
+        for name in _PREFIX_LENGTHS:
+            if set(re.findall(r"\w+", settings.get(name) or "")) - {"32", "128"}:
+                report.differs(
+                    f"{program.place}: {name}",
+                    "kubecarp adds no route to the subnet of an address; if the nodes have no "
+                    "address in that subnet, write it into group.network.subnets",
+                )
+        interface = settings.get("vip_servicesinterface") or settings.get("vip_interface")
+        pod = program.pod
         labels = Selector.from_spec(k8s.LabelSelector(match_labels=pod.node_selector))
-        terms = parse_selectors(pod.affinity.node_affinity.required.node_selector_terms, place)
+        required = pod.affinity.node_affinity.required
+        terms = parse_selectors(required.node_selector_terms, program.place)
         yield Announcement(
-            place=place,
+            place=program.place,
             nodes=[all_of([labels, term]) for term in terms or [EVERYTHING]],
             # In BGP mode, the addresses are usually on the loopback interface.
             interfaces=[interface] if interface and interface != "lo" else [],
         )
 
 
-def _pods(source: Input) -> Iterator[tuple[str, PodSpec]]:
-    """Yield the pods that may be kube-vip's. An error in any other must not stop the import."""
-    for kind in ("DaemonSet", "Pod"):
-        for document in source.by_kind[kind]:
-            if _SERVICES_SWITCH not in str(document.body.get("spec")):
-                continue
-            if kind == "DaemonSet":
-                yield document.place, read_document(DaemonSet, document).spec.template.spec
-                continue
-            pod = read_document(Pod, document)
-            if "pod-template-generation" not in pod.metadata.labels:  # It is not a DaemonSet's.
-                yield document.place, pod.spec
+def _report_cloud_provider(source: Input, report: Report) -> None:
+    for program in find_programs(source, _CLOUD_PROVIDER):
+        settings = {
+            name: value
+            for name, value in program.settings().items()
+            if name.startswith(("--", "KUBEVIP_"))
+        }
+        program.report_unknown(settings, _CLOUD_PROVIDER_SETTINGS, report)
+        if settings.get("KUBEVIP_ENABLE_LOADBALANCERCLASS") in _TRUE:
+            report.differs(f"{program.place}: KUBEVIP_ENABLE_LOADBALANCERCLASS", ONLY_ONE_CLASS)
+        name = settings.get("KUBEVIP_CONFIG_MAP")
+        if source.is_cluster and name and name not in CONFIG_MAPS:
+            message = f"the ConfigMap {name} is left out; save it in a file, and name that with -f"
+            report.differs(f"{program.place}: KUBEVIP_CONFIG_MAP", message)

@@ -15,10 +15,14 @@ BGP, the ``serviceSelectors`` of an L2Advertisement, and the formats before Meta
 counterpart.
 """
 
+import re
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 
+from carp_operator.api.group import read_addresses
+from carp_operator.api.names import EXCLUDE_LABEL
 from carp_operator.api.selector import Selector
-from carp_operator.cli.importer.announcements import NO_BGP, Announcement, announce
+from carp_operator.cli.importer.announcements import NO_BGP, ONLY_ONE_CLASS, Announcement, announce
 from carp_operator.cli.importer.draft import PoolDraft
 from carp_operator.cli.importer.objects import IPAddressPool, L2Advertisement, ServiceAllocation
 from carp_operator.cli.importer.ranges import parse_range, without_0_and_255
@@ -31,12 +35,35 @@ from carp_operator.cli.importer.selectors import (
     namespaces_named,
     parse_selectors,
 )
+from carp_operator.cli.importer.workloads import find_programs
 from carp_operator.cli.text import unknown
 
 _TRANSLATED_KINDS = ("IPAddressPool", "L2Advertisement")
 _BGP_KINDS = ("BGPAdvertisement", "BGPPeer", "BFDProfile", "Community")
 _IGNORED_KINDS = ("MetalLB", "ServiceL2Status", "ServiceBGPStatus", "ConfigurationState")
 """These describe the installation and its state, and no addresses."""
+_PROGRAM = re.compile(r"METALLB_|metallb[-/](speaker|controller)")
+"""Matches a variable or the image of MetalLB."""
+_KNOWN_SETTINGS = (
+    *("--port", "--host", "--health-probe-port", "--pprof-bind-address", "--log-level"),
+    *("--namespace", "--deployment", "--node-name", "--pod-name", "--ml-*"),
+    *("--tls-*", "--cert-*", "--metrics-cert-dir", "--disable-cert-rotation", "--webhook-*"),
+    *("METALLB_NAMESPACE", "METALLB_DEPLOYMENT", "METALLB_NODE_NAME", "METALLB_POD_NAME"),
+    *("METALLB_HOST", "METALLB_ML_*"),
+    # The objects of BGP are reported.
+    *("--bgp-*", "--frrk8s-*", "METALLB_BGP_*"),
+)
+"""The settings of the speaker and the controller that concern only MetalLB's own operation."""
+_WITHOUT_COUNTERPART = {
+    "--lb-class": ONLY_ONE_CLASS,
+    "--ignore-exclude-lb": (
+        f"nodes with the label {EXCLUDE_LABEL} serve an address only if no other node can; "
+        "remove the label from those that should"
+    ),
+    "--gratuitous-arp-interval": (
+        "kubecarp announces an address when it moves; check that your routers need no repetition"
+    ),
+}
 _OLD_FORMAT = (
     "has the format of MetalLB before 0.13, which is not read; write its pools as IPAddressPools"
 )
@@ -45,6 +72,7 @@ _OLD_FORMAT = (
 def translate(source: Input, report: Report) -> list[PoolDraft]:
     """Return a pool for each IPAddressPool that is announced on layer 2."""
     _report_other_objects(source, report)
+    _report_settings(source, report)
     pools = source.custom_objects(IPAddressPool)
     advertisements = [
         (_announcement(place, advertisement), _selected(place, advertisement, pools.values()))
@@ -74,6 +102,12 @@ def translate(source: Input, report: Report) -> list[PoolDraft]:
         # If none applies to its Services, ``announce`` says so.
         own = [one for one in own if one.may_apply_to(draft.services)] or own
         announce(draft, draft.services, own, report)
+        if not source.is_cluster and _may_share_across_namespaces(draft, source):
+            draft.shares_across_namespaces = True
+            report.note(
+                f"CarpPool {draft.name} has shareAcrossNamespaces, because Services of different "
+                "namespaces have the same sharing key."
+            )
         drafts.append(draft)
     if drafts and not source.is_cluster and not source.services:
         report.note(
@@ -94,6 +128,43 @@ def _report_other_objects(source: Input, report: Report) -> None:
     for document in source.by_kind["ConfigMap"]:
         if "address-pools:" in str(document.body.get("data")):
             report.differs(document.place, _OLD_FORMAT)
+
+
+def _report_settings(source: Input, report: Report) -> None:
+    for program in find_programs(source, _PROGRAM):
+        if program.container.name not in ("speaker", "controller"):
+            continue
+        settings = {
+            name: value
+            for name, value in program.settings().items()
+            if name.startswith(("--", "METALLB_"))
+        }
+        program.report_unknown(settings, (*_KNOWN_SETTINGS, *_WITHOUT_COUNTERPART), report)
+        for name, message in _WITHOUT_COUNTERPART.items():
+            if settings.get(name) not in (None, "", "0", "false"):
+                report.differs(f"{program.place}: {name}", message)
+
+
+def _may_share_across_namespaces(draft: PoolDraft, source: Input) -> bool:
+    """Return whether MetalLB may give one address of the pool to Services of two namespaces.
+
+    That matters for manifests, which do not show the addresses that their Services have.
+    """
+    namespaces: defaultdict[str, set[str]] = defaultdict(set)
+    for service in source.services:
+        if not service.share or service.addresses:
+            continue
+        if requested := read_addresses(service.requests):
+            uses_pool = any(address in span for address in requested for span in draft.ranges)
+        else:
+            uses_pool = service.pool == draft.name if service.pool else draft.auto_assign
+        if (
+            uses_pool
+            and draft.namespaces.matches(source.namespaces[service.namespace])
+            and draft.services.matches(service.labels)
+        ):
+            namespaces[service.share].add(service.namespace)
+    return any(len(names) > 1 for names in namespaces.values())
 
 
 def _priorities(pools: Iterable[IPAddressPool]) -> dict[int, int]:

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 from msgspec import field
 
+from carp_common.documents.json_types import Json
 from carp_common.documents.schema import Document
 from carp_common.objects import k8s
 
@@ -86,7 +87,7 @@ class CiliumL2AnnouncementPolicy(k8s.Object):
     spec: CiliumPolicySpec = CiliumPolicySpec()
 
 
-# ---- the pods of kube-vip ------------------------------------------------------------------------
+# ---- the pods of these programs ------------------------------------------------------------------
 
 
 class NodeTerms(Document):
@@ -103,8 +104,23 @@ class Affinity(Document):
     node_affinity: NodeAffinity = NodeAffinity()
 
 
+class Variable(Document):
+    name: str
+    value: str = ""
+    value_from: Json | None = None
+
+
+class Container(Document):
+    name: str = ""
+    image: str = ""
+    command: tuple[str, ...] = ()
+    args: tuple[str, ...] = ()
+    env: tuple[Variable, ...] = ()
+    env_from: tuple[Json, ...] = ()
+
+
 class PodSpec(Document):
-    containers: tuple[k8s.Container, ...] = ()
+    containers: tuple[Container, ...] = ()
     node_selector: Mapping[str, str] = {}
     affinity: Affinity = Affinity()
 
@@ -113,9 +129,9 @@ class Pod(k8s.Object):
     spec: PodSpec = PodSpec()
 
 
-class DaemonSetSpec(Document):
+class WorkloadSpec(Document):
     template: Pod = Pod()
 
 
-class DaemonSet(k8s.Object):
-    spec: DaemonSetSpec = DaemonSetSpec()
+class Workload(k8s.Object):
+    spec: WorkloadSpec = WorkloadSpec()

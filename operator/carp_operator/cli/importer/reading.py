@@ -91,6 +91,12 @@ class Input:
         return list({service.key: service for service in services}.values())
 
     @cached_property
+    def annotations(self) -> dict[str, Mapping[str, str]]:
+        """The annotations of each Service, by namespace/name."""
+        metadata = (k8s.metadata_of(document.body) for document in self.by_kind["Service"])
+        return {f"{one.namespace or 'default'}/{one.name}": one.annotations for one in metadata}
+
+    @cached_property
     def namespaces(self) -> dict[str, Mapping[str, str]]:
         """The labels of each namespace that is in the input, or has a Service there."""
         labels: dict[str, Mapping[str, str]] = {service.namespace: {} for service in self.services}

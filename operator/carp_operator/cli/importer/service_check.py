@@ -1,16 +1,19 @@
 """Asks the operator's planner what the imported pools would do to the Services. No IO."""
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from carp_common.documents.json_types import Json
 from carp_operator.api.group import read_addresses, read_group
-from carp_operator.api.names import ADDRESSES_ANNOTATION, LOAD_BALANCER_CLASS
+from carp_operator.api.names import LOAD_BALANCER_CLASS
 from carp_operator.api.node import read_carp_node, read_node
 from carp_operator.api.pool import AddressRange, CarpPool, read_pool
 from carp_operator.api.service import Service
+from carp_operator.cli.importer.annotations import unknown_annotations
 from carp_operator.cli.importer.reading import Input
 from carp_operator.cli.importer.report import Report
+from carp_operator.cli.importer.workloads import find_programs
 from carp_operator.cli.text import count, listed
 from carp_operator.groups.world import World
 from carp_operator.services.addresses import Assignment, assign
@@ -20,9 +23,14 @@ from carp_operator.services.records import AddressRecords
 from carp_protocol.errors import Problem
 
 _OUR_CLASSES = ("", LOAD_BALANCER_CLASS)
+_EXTRA_CLASS = "--extra-class"
+"""The operator's option for the Helm value ``loadBalancer.extraClasses``."""
 _FORMER_CLASSES = ("metallb", "kube-vip", "cilium")
 """Parts of the loadBalancerClass of the programs that kubecarp replaces."""
 _ALL_NETWORKS = (AddressRange(4, 0, 2**32 - 1), AddressRange(6, 0, 2**128 - 1))
+_UNCHECKED_SUBNETS = (
+    "The nodes' subnets were not checked, and a pool outside of them needs group.interface."
+)
 _NEWEST = "9999"
 """The creation time of an imported pool, which sorts after that of every stored one."""
 
@@ -37,23 +45,56 @@ def check_services(manifests: Sequence[Json], source: Input, report: Report) -> 
     else:
         pools.networks = _ALL_NETWORKS
         if source.is_cluster:
-            report.note("The nodes' subnets were not checked; install kubecarp, and import again.")
-    services = [service for service in source.services if service.is_load_balancer]
-    assignments = assign(source.services, pools, world.namespaces, _OUR_CLASSES)
-    for service in sorted(services, key=lambda service: service.key):
-        if assignment := assignments.get(service.key):
-            message = _change(service, assignment, pools, is_cluster=source.is_cluster)
+            report.note(f"{_UNCHECKED_SUBNETS} Install kubecarp, and import again.")
         else:
-            message = _why_unserved(service, pools)
-        if message:
-            report.services.append(Problem(f"Service {service.key}", message))
+            report.note(f"{_UNCHECKED_SUBNETS} To have it set, pass in nodes and carpnodes.")
+    services = [service for service in source.services if service.is_load_balancer]
+    served = {*_OUR_CLASSES, *_extra_classes(source)}
+    lacking = {one.load_balancer_class for one in services if _is_replaced(one, pools)} - served
+    # Each Service of these classes is checked as if the user had set the Helm value already.
+    classless = [
+        replace(one, load_balancer_class="") if one.load_balancer_class in served | lacking else one
+        for one in source.services
+    ]
+    assignments = assign(classless, pools, world.namespaces)
+    for service in sorted(services, key=lambda service: service.key):
+        if service.load_balancer_class not in served | lacking:
+            continue
+        messages = []
+        if (name := service.load_balancer_class) in lacking:
+            messages.append(
+                f"{_loss(service)}: it has the loadBalancerClass {name}; add that to the Helm "
+                "value loadBalancer.extraClasses"
+            )
+        if assignment := assignments.get(service.key):
+            messages.append(_change(service, assignment, pools, is_cluster=source.is_cluster))
+        else:
+            messages.append(_why_unserved(service, pools))
+        messages += [
+            f"kubecarp does not know the annotation {name}; check whether you need its effect"
+            for name in unknown_annotations(source.annotations[service.key])
+        ]
+        report.services += [Problem(f"Service {service.key}", one) for one in messages if one]
     if services or source.is_cluster:
         report.note(f"Checked against {count(len(services), 'Service')} of type LoadBalancer.")
     else:
         report.note(
             "No Service was checked. To check them, add `-f -` and pipe in "
-            "`kubectl get services,namespaces -A -o yaml`."
+            "`kubectl get services,namespaces,nodes,carpnodes -A -o yaml`."
         )
+
+
+def _extra_classes(source: Input) -> Iterator[str]:
+    """Yield the further classes that the installed operator serves."""
+    for program in find_programs(source, re.compile(_EXTRA_CLASS)):
+        yield from (value for name, value in program.options() if name == _EXTRA_CLASS)
+
+
+def _is_replaced(service: Service, pools: Pools) -> bool:
+    """Return whether the Service belongs to a program that kubecarp replaces."""
+    addresses = service.addresses or read_addresses(service.requests)
+    name = service.load_balancer_class
+    return any(map(pools.owner, addresses)) or any(one in name for one in _FORMER_CLASSES)
 
 
 def _world(imported: Sequence[CarpPool], source: Input, report: Report) -> World:
@@ -117,18 +158,14 @@ def _why_moved(service: Service, lost: Sequence[Address], pools: Pools) -> str:
 
 
 def _why_unserved(service: Service, pools: Pools) -> str:
-    """Explain why kubecarp would leave a Service alone, or return "" if that is no loss."""
-    addresses = service.addresses or read_addresses(service.requests)
-    outcome = f"would lose {_listed(addresses)}" if addresses else "would get no address"
-    if (name := service.load_balancer_class) not in _OUR_CLASSES:
-        if not any(map(pools.owner, addresses)) and not any(one in name for one in _FORMER_CLASSES):
-            return ""
-        return (
-            f"{outcome}: it has the loadBalancerClass {name}; create it again without the class, "
-            f"and with its address in the annotation {ADDRESSES_ANNOTATION}"
-        )
+    """Explain why kubecarp would leave a Service of one of its classes alone."""
     cause = next(_foreign_addresses(service, pools), "its status has a host name; remove that")
-    return f"{outcome}: {cause}"
+    return f"{_loss(service)}: {cause}"
+
+
+def _loss(service: Service) -> str:
+    addresses = service.addresses or read_addresses(service.requests)
+    return f"would lose {_listed(addresses)}" if addresses else "would get no address"
 
 
 def _foreign_addresses(service: Service, pools: Pools) -> Iterator[str]:

@@ -11,6 +11,7 @@ from carp_operator.api.pool_schema import pool_crd
 from carp_operator.api.service import Service
 from carp_operator.cli.importer import cilium, kube_vip, metallb
 from carp_operator.cli.importer.draft import PoolDraft
+from carp_operator.cli.importer.interfaces import choose_interfaces
 from carp_operator.cli.importer.ranges import format_range
 from carp_operator.cli.importer.reading import Input, invalid
 from carp_operator.cli.importer.report import Report
@@ -19,10 +20,12 @@ from carp_operator.services.pools import Address
 
 _MAX_NAME_LENGTH = 50
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
+_KNOWN_VERSION = re.compile(r"([^./]*|.*\.k8s\.io|(kubecarp|metallb|cilium|purelb)\.io)(/.*)?")
 
 
 def translate(source: Input, report: Report) -> list[Json]:
     """Return the manifests of the CarpPools. Raises ConfigError."""
+    _report_other_programs(source, report)
     drafts = [
         draft
         for program in (metallb.translate, cilium.translate, kube_vip.translate)
@@ -31,6 +34,7 @@ def translate(source: Input, report: Report) -> list[Json]:
     drafts = _without_overlaps(drafts, report)
     _make_names_valid(drafts, report)
     _allow_sharing(drafts, source.services)
+    choose_interfaces(drafts, source, report)
     manifests = [draft.manifest() for draft in drafts]
     schema = pool_crd()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
     for draft, manifest in zip(drafts, manifests, strict=True):
@@ -38,6 +42,21 @@ def translate(source: Input, report: Report) -> list[Json]:
             message = f"edit CarpPool {draft.name}, or the API server refuses it: spec.{problem}"
             report.differs(draft.place, message)
     return manifests
+
+
+def _report_other_programs(source: Input, report: Report) -> None:
+    """Name the custom objects of programs that the import does not translate."""
+    for _, document in source.of_group("purelb.io"):
+        message = "is left out, because PureLB is not translated; write its ranges into a CarpPool"
+        report.differs(document.place, message)
+    kinds = {
+        kind
+        for kind, documents in source.by_kind.items()
+        for document in documents
+        if kind and not _KNOWN_VERSION.fullmatch(str(document.body.get("apiVersion")))
+    }
+    for kind in sorted(kinds):
+        report.note(f"The objects of the kind {kind} belong to another program, and were skipped.")
 
 
 def _without_overlaps(drafts: Iterable[PoolDraft], report: Report) -> list[PoolDraft]:
@@ -95,6 +114,6 @@ def _allow_sharing(drafts: Sequence[PoolDraft], services: Iterable[Service]) -> 
                 namespaces[address].add(service.namespace)
     shared = [address for address, names in namespaces.items() if len(names) > 1]
     for draft in drafts:
-        draft.shares_across_namespaces = any(
+        draft.shares_across_namespaces |= any(
             address in span for span in draft.ranges for address in shared
         )

@@ -261,7 +261,8 @@ def test_the_subnets_and_interfaces_of_the_nodes_are_checked() -> None:
     report = Report()
     source = Input([Document("cluster", body) for body in bodies], report, is_cluster=True)
     check_services(translate(source, report), source, report)
-    assert "no node reports an interface eth9" in report.differences[0].message
+    assert "have no common interface for it" in report.differences[0].message
+    assert "no node reports an interface eth9" in report.differences[1].message
     assert "no node has an interface in the subnet of 192.0.2.17" in report.services[0].message
 
 
@@ -287,7 +288,7 @@ def test_services_of_different_namespaces_keep_sharing(run: Run) -> None:
     "body, message",
     [
         (service("a/x", "198.51.100.1"), "would lose 198.51.100.1: 198.51.100.1 is in no CarpPool; add it"),
-        (service("a/x", "192.0.2.18", loadBalancerClass="metallb"), "would lose 192.0.2.18: it has the loadBal"),
+        (service("a/x", "192.0.2.18", loadBalancerClass="metallb"), "Helm value loadBalancer.extraClasses"),
         (service("b/x", "192.0.2.18"), "would lose 192.0.2.18: no CarpPool is for this Service"),
         (service("a/x", "192.0.2.17"), "another Service has it in CarpPool lan"),
         (service("a/x", "192.0.2.18", "192.0.2.19"), "would lose 192.0.2.19: it can have one IPv4 address"),
@@ -330,6 +331,153 @@ def test_nothing_is_dropped_silently(run: Run, bodies: list[Json], message: str)
     result = run(*bodies)
     assert message in result.report
     assert result.code == 1
+
+
+def workload(name, image, *args, kind="DaemonSet", more=None, **env):
+    variables = [{"name": key} | (one if isinstance(one, dict) else {"value": one}) for key, one in env.items()]
+    container = {"name": name, "image": image, "args": list(args), "env": variables} | (more or {})
+    return thing("apps/v1", kind, name, template={"spec": {"containers": [container]}})
+
+
+def speaker(*args, **env):
+    return workload("speaker", "example.org/metallb/speaker:1", "--port=9120", *args, METALLB_HOST="a", **env)
+
+
+def kube_vip(*args, **env):
+    return workload("kube-vip", "example.org/kube-vip:1", "manager", *args, **{"svc_enable": "true"} | env)
+
+
+def provider(*args, **env):
+    return workload("provider", "example.org/kube-vip-cloud-provider:1", *args, kind="Deployment", **env)
+
+
+def annotated(*names):
+    return service("a/x", "192.0.2.18", annotations=dict.fromkeys(names, "true"))
+
+
+ELSEWHERE = {"valueFrom": {"configMapKeyRef": {"name": "settings", "key": "a"}}}
+
+
+@pytest.mark.parametrize(
+    "body, message",
+    [
+        (speaker("--of-next-year", "3"), "speaker: --of-next-year: is left out, because the import does not know"),
+        (speaker(METALLB_OF_NEXT_YEAR="1"), "METALLB_OF_NEXT_YEAR: is left out"),
+        (speaker("--ignore-exclude-lb"), "--ignore-exclude-lb: nodes with the label node.kubernetes.io/exclude"),
+        (speaker("-lb-class", "inner"), "--lb-class: kubecarp also serves the Services without"),
+        (speaker("--gratuitous-arp-interval=30"), "announces an address when it moves"),
+        (kube_vip(vip_of_next_year="false"), "kube-vip: vip_of_next_year: is left out"),
+        (kube_vip("--mirrorDestInterface=eth1"), "--mirrorDestInterface: is left out"),
+        (kube_vip(enable_upnp="true"), "enable_upnp: kubecarp has no UPnP"),
+        (kube_vip(enableUPNP="true"), "enableUPNP: kubecarp has no UPnP"),
+        (kube_vip(vip_subnet="24,64"), "vip_subnet: kubecarp adds no route"),
+        (kube_vip(vip_interface=ELSEWHERE), "vip_interface: is left out, because its values are in another object"),
+        (kube_vip(svc_enable="", config_file="/etc/a.yaml"), "config_file: is left out"),
+        (kube_vip(svc_enable="", more={"envFrom": [{"secretRef": {"name": "a"}}]}), "envFrom: is left out"),
+        (provider(KUBEVIP_OF_NEXT_YEAR="1"), "provider: KUBEVIP_OF_NEXT_YEAR: is left out"),
+        (provider(KUBEVIP_ENABLE_LOADBALANCERCLASS="true"), "loadBalancer.classless=false"),
+        (thing("purelb.io/v1", "ServiceGroup", "lan"), "ServiceGroup lan: is left out, because PureLB"),
+        (annotated("metallb.io/loadbalancerIPs"), "does not know the annotation metallb.io/loadbalancerIPs"),
+        (annotated("kube-vip.io/serviceVLAN"), "does not know the annotation kube-vip.io/serviceVLAN"),
+        (annotated("lbipam.cilium.io/of-next-year"), "does not know the annotation lbipam.cilium.io/of-next-year"),
+        (annotated("service.cilium.io/node-selector"), "does not know the annotation service.cilium.io/node-sel"),
+    ],
+)
+def test_a_setting_that_is_not_translated_is_named(run, body, message):
+    result = run(l2(), pool(), body)
+    assert (result.code, result.report.count(message)) == (1, 1), result.report
+
+
+def test_the_settings_that_change_nothing_for_clients_are_not_named(run):
+    result = run(
+        l2(),
+        pool(),
+        speaker("--log-level", "info", "--ignore-exclude-lb=false", METALLB_NODE_NAME=ELSEWHERE, TZ="UTC"),
+        kube_vip(vip_arp="true", vip_subnet="32,128", enable_upnp="false", vip_nodename=ELSEWHERE, TZ="UTC"),
+        provider("--leader-elect-resource-name=a", KUBEVIP_NAMESPACE="a"),
+        workload("controller", "example.org/ingress:1", "--anything", kind="Deployment"),
+        annotated("metallb.io/ip-allocated-from-pool", "service.cilium.io/global", "example.org/owner"),
+        thing("monitoring.coreos.com/v1", "PodMonitor", "speaker"),
+    )
+    assert result.code == 0, result.report
+    assert "kind PodMonitor belong to another program" in result.report
+
+
+def test_no_escape_code_of_the_input_reaches_the_terminal(run):
+    odd = "\x1b[31m\u202e"
+    annotations = {"metallb.io/address-pool": odd, f"metallb.io/{odd}": odd}
+    report = run(l2(), pool(), speaker(f"--{odd}"), service("a/x", annotations=annotations)).report
+    assert (report.count("[31m"), report.replace("\n", "").isprintable()) == (3, True), report
+
+
+def test_kube_vip_may_have_options_instead_of_variables(run):
+    pods = workload("kube-vip", "example.org/kube-vip:1", "manager", "--services", "--interface", "eno1", "--arp")
+    result = run(pods, kubevip({"cidr-global": "192.0.2.16/28"}))
+    assert (result.code, result.pools["global"]["group"]) == (0, {"interface": {"name": "eno1"}})
+
+
+def test_a_class_that_the_operator_serves_needs_no_attention(run):
+    given = l2(), pool(), service("a/x", "192.0.2.18", loadBalancerClass="inner")
+    assert "loadBalancerClass inner; add that to the Helm value loadBalancer.extraClasses" in run(*given).report
+    operator = workload("operator", "kubecarp:1", "--extra-class=inner", "--extra-class=outer", kind="Deployment")
+    assert run(*given, operator).code == 0
+
+
+def test_a_service_with_a_class_is_checked_like_the_others(run):
+    report = run(l2(), pool(), service("a/x", "198.51.100.1", loadBalancerClass="metallb")).report
+    assert "loadBalancer.extraClasses" in report
+    assert "198.51.100.1 is in no CarpPool" in report
+    assert "1 Service needs attention" in report
+
+
+def test_manifests_of_two_namespaces_may_share_the_only_address(run):
+    key = {"metallb.universe.tf/allow-shared-ip": "key"}
+    pools = pool(addresses="192.0.2.7/32"), pool("manual", autoAssign=False)
+    result = run(l2(), *pools, service("a/web", annotations=key), service("b/db", port=5432, annotations=key))
+    assert result.code == 0, result.report
+    assert [spec.get("shareAcrossNamespaces") for spec in result.pools.values()] == [True, None]
+    result = run(l2(), *pools, service("a/web", annotations=key), service("a/db", port=5432, annotations=key))
+    assert (result.code, "shareAcrossNamespaces" in result.pools["lan"]) == (0, False)
+
+
+def node(name, internal="", gateway="10.0.0.1", **addresses):
+    """A Node and its CarpNode."""
+    interfaces = [{"name": key, "addresses": [address]} for key, address in addresses.items()]
+    report = {"status": {"interfaces": interfaces, "gateways": [gateway] if gateway else []}}
+    own = {"status": {"addresses": [{"type": "InternalIP", "address": internal}] if internal else []}}
+    body = thing("v1", "Node", name) | own
+    body["metadata"]["labels"] = {"name": name}
+    return [body, thing("kubecarp.io/v1alpha1", "CarpNode", name) | report]
+
+
+A = node("a", eth0="10.0.0.11/24", cni0="10.244.0.1/24")
+FAR = node("b", gateway="10.1.0.1", eth0="10.1.0.12/24")
+ROUTED, INSIDE = ["192.0.2.16/28"], ["10.0.0.16/28"]
+
+
+@pytest.mark.parametrize(
+    "bodies, addresses, interface, code",
+    [
+        ([l2(), *A], INSIDE, None, 0),
+        ([l2(), *A], ROUTED, {"name": "eth0"}, 0),
+        ([l2(interfaces=["cni0"]), *A], ROUTED, {"name": "cni0"}, 0),
+        ([l2(), *A, *node("b", ens3="10.0.0.12/24")], ROUTED, {"pattern": "^ens3$|^eth0$"}, 0),
+        ([l2(), *node("a", "10.0.0.11", "", eth0="10.9.0.1/24", eth1="10.0.0.11/24")], ROUTED, {"name": "eth1"}, 0),
+        ([l2(), *node("a", "10.9.0.1", eth0="10.9.0.1/24", eth1="10.0.0.11/24")], ROUTED, {"name": "eth1"}, 1),
+        ([l2(), *node("a", eth0="10.0.0.11/24", eth1="10.9.0.1/24")], ["10.9.0.16/28", *ROUTED], {"name": "eth1"}, 0),
+        ([l2(), *node("a", eth0="10.0.0.11/24", eth1="10.9.0.1/24")], ["10.9.0.16/28", *INSIDE, *ROUTED], None, 1),
+        ([l2(), *A, *node("b", eth0="10.9.0.1/24", eth1="10.0.0.12/24")], ROUTED, None, 1),
+        ([l2(), *A, *FAR], ROUTED, None, 1),
+        ([l2(nodeSelectors=[labels(name="a")]), *A, *FAR], ROUTED, {"name": "eth0"}, 0),
+    ],
+)
+def test_a_pool_outside_the_subnets_gets_the_interface_of_the_nodes(run, bodies, addresses, interface, code):
+    result = run(*bodies, pool() | {"spec": {"addresses": addresses}})
+    assert (result.pools["lan"].get("group", {}).get("interface"), result.code) == (interface, code), result.report
+
+
+def test_without_the_nodes_the_report_says_what_a_pool_outside_their_subnets_needs(run):
+    assert "a pool outside of them needs group.interface" in run(l2(), pool()).report
 
 
 @pytest.mark.parametrize(
