@@ -27,7 +27,7 @@ NODE = "/api/v1/nodes/node-1"
 WRITE = ("maintenance", "node-1", "on", "--no-wait")
 STAGING, PRODUCTION, PLAIN, PROXY, CLOSED = 6001, 6002, 6003, 6004, 6005
 """Ports in the network namespace of the test."""
-LATE_S = 8
+LATE_S = 7
 """Longer than the plugin waits for a silent server."""
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 
@@ -391,7 +391,7 @@ def test_a_silent_server_is_given_up_within_10_s(site, user):
         began = time.monotonic()
         _, errors = plugin.communicate(timeout=60)
     assert time.monotonic() - began < 10
-    assert errors.startswith(f"kubectl carp: the API server {url(CLOSED)} cannot be reached: no answer within 7 s")
+    assert errors.startswith(f"kubectl carp: the API server {url(CLOSED)} cannot be reached: no answer within 6 s")
 
 
 def test_a_slow_login_and_a_slow_response_are_not_silence(site):

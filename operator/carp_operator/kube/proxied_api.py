@@ -22,7 +22,7 @@ from urllib3.connection import HTTPConnection
 from carp_common.documents.json_types import Json
 from carp_operator.kube.api import Api, ApiError, status_error_untrusted
 
-_SILENCE_S = 7.0
+_SILENCE_S = 6.0
 """How long the server may take for its first answer, not counting a login."""
 _LOGIN_TIMEOUT_S = 300.0
 """How long the user may take to log in, for example with a browser."""
