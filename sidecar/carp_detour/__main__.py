@@ -15,6 +15,7 @@ from carp_common.runtime.logs import LEVELS, Log
 from carp_common.runtime.output import printable
 from carp_detour import __version__
 from carp_detour.avoid.proxy_lag import ProxyLag
+from carp_detour.avoid.retrier import Retrier
 from carp_detour.avoid.translator import Translator
 from carp_detour.background import BackgroundParts
 from carp_detour.egress.part import EgressPart
@@ -46,7 +47,8 @@ def _parts(folder: Path, control_socket: str, reset_after_s: float) -> list[Part
     drainer = Drainer(folder)
     waker = Waker(drainer, control_socket, reset_after_s)
     connections = BackgroundParts("connections", [translator.cleaner, Resetter(translator)])
-    return [translator, Spreader(), drainer, waker, EgressPart(folder), ProxyLag(), connections]
+    urgent: list[Part] = [translator, Spreader(), drainer, waker, EgressPart(folder)]
+    return [*urgent, ProxyLag(), connections, Retrier()]
 
 
 def build_parser() -> argparse.ArgumentParser:
