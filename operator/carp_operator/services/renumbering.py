@@ -5,17 +5,20 @@ addresses. A Service in a former prefix is made to request its suffix in the cur
 moves like any Service that requests another address.
 
 kube-proxy forwards only the addresses in a Service's status. So the former address stays there,
-after the new one, while its prefix is valid, unless the new one needs its VHID.
+after the new one, for the clients that have it in their DNS cache. It leaves when the new one has
+worked for ``OVERLAP_S``, because external-dns publishes all addresses of the status, and a node can
+keep a dead prefix for hours. It leaves earlier if no node has its prefix any more.
 
-While a former prefix is valid, the addresses of Services in it need groups and VHIDs of their own,
+During that time, the addresses of Services in the former prefix need groups and VHIDs of their own,
 unless the pool names its interface. If no VHID is free for the new addresses, the former ones are
 removed early, and the IPv6 addresses pause meanwhile. IPv4 addresses stay where they are.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from carp_operator.api.group import read_addresses
+from carp_common.runtime.debouncer import Debouncer
+from carp_operator.api.group import CarpGroup, read_addresses
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.selector import Selector
 from carp_operator.api.service import Service, last_addresses_text
@@ -24,6 +27,9 @@ from carp_operator.groups.plan.networks import Placement
 from carp_operator.groups.prefixes import choose_prefix, lan_interfaces, prefixes_in_use
 from carp_operator.groups.world import World
 from carp_operator.services.pools import Pools, address_at
+
+OVERLAP_S = 240.0
+"""How long a Service has both addresses. A new operator begins this time again."""
 
 
 def follow_prefixes(world: World) -> World:
@@ -124,3 +130,36 @@ def former_addresses(
         if pool and address.version == 6 and not service.reassigned:
             kept += (with_prefix(address, one) for one in read_prefixes(pool.prefix.former))
     return tuple(address for address in kept if address in service.addresses)
+
+
+class FormerAddresses:
+    """Decides when the addresses in former prefixes leave their Services."""
+
+    def __init__(self) -> None:
+        self._overlaps = Debouncer()
+
+    def expired(
+        self,
+        successors: Mapping[Address, Address],
+        published: Container[Address],
+        running: Mapping[Address, CarpGroup],
+        now: float,
+    ) -> set[Address]:
+        """Return those keys of ``successors`` whose successor has worked for long enough.
+
+        A successor works once it is in the status of a Service, and its group has a master. A later
+        failover does not extend the time.
+        """
+        overlapping = self._overlaps.deadlines
+        self._overlaps = self._overlaps.next_round()
+        expired = set()
+        for old, new in successors.items():
+            works = new in published and new in running and running[new].status.master_node
+            if (works or old in overlapping) and self._overlaps.has_lasted(old, OVERLAP_S, now):
+                expired.add(old)
+        return expired
+
+    def again_in_s(self, now: float) -> float | None:
+        """Return the seconds until the next address expires, or None if none will."""
+        due = self._overlaps.next_at(now)
+        return None if due is None else due - now

@@ -15,7 +15,8 @@ class PrefixStatus(Document):
     current: Annotated[str, at_most(64)] = ""
     """The prefix that is used. Absent until the nodes have had one."""
     former: Annotated[tuple[_Prefix, ...], at_most(MAX_PREFIXES), ATOMIC] = ()
-    """The prefixes that were used before. Their addresses answer as long as a node has them."""
+    """The prefixes that were used before. Their addresses answer as long as a node has them, and
+    those of Services for at most four minutes beside the new ones."""
     known: Annotated[tuple[_Prefix, ...], at_most(MAX_PREFIXES), ATOMIC] = ()
     """The prefixes that the nodes have, the newest first."""
     message: Annotated[str, at_most(1024)] = ""

@@ -68,6 +68,59 @@ def test_each_address_keeps_its_suffix_and_the_old_one_answers_while_its_prefix_
     assert world.objects[Kind.POOL]["lan"]["status"]["outsideCount"] == 0
 
 
+def wait(world, seconds):
+    world.now += seconds
+    world.rest()
+
+
+@pytest.mark.parametrize("preferred, deprecated", [([B], [A]), ([A, B], [])])
+def test_a_former_address_leaves_the_status_within_five_minutes_although_the_nodes_keep_its_prefix(
+    world, preferred, deprecated
+):
+    advertise(world, *preferred, deprecated=deprecated)
+    wait(world, 200)
+    assert world.addresses("web") == [WEB, f"{B}10c7", f"{A}10c7"]
+    assert 0 < world.plan_services().again_in_s <= 40
+    wait(world, 40)
+    for _ in range(2):
+        assert (world.addresses("web"), world.addresses("fixed")) == ([WEB, f"{B}10c7"], [f"{B}1053"])
+        assert (world.serving(f"{A}10c7"), world.serving(f"{B}10c7")) == ([], list("abc"))
+        world.begin()
+        wait(world, 1)
+
+
+def test_further_changes_do_not_keep_a_former_address(world):
+    advertise(world, A, B)
+    wait(world, 200)
+    advertise(world, A, B, C)
+    wait(world, 40)
+    assert world.addresses("fixed") == [f"{C}1053", f"{B}1053"]
+    wait(world, 200)
+    assert world.addresses("fixed") == [f"{C}1053"]
+
+
+def test_the_former_address_stays_while_its_successor_does_not_work(world):
+    for agent in world.agents.values():
+        agent.use_prefixes(B, deprecated=[A])
+    world.settle()
+    for write in world.service_writes():
+        write()
+    world.plan_services()
+    world.now += 600  # No node has learned of the new groups in this time.
+    world.rest()
+    assert world.addresses("fixed") == [f"{B}1053", f"{A}1053"]
+
+
+def test_the_address_in_a_prefix_that_has_returned_does_not_expire(world):
+    advertise(world, B, deprecated=[A])
+    wait(world, 200)
+    advertise(world, A, deprecated=[B])
+    wait(world, 100)
+    assert world.addresses("fixed") == [f"{A}1053", f"{B}1053"]
+    wait(world, 140)
+    assert world.addresses("fixed") == [f"{A}1053"]
+
+
 @pytest.mark.parametrize("order", ["abc", "bca"])
 def test_a_node_that_has_rebooted_is_no_longer_expected_to_serve_the_former_prefix(world, order):
     for name in order:
