@@ -1,4 +1,4 @@
-"""Adapts the check for a local pod to kube-proxy's ``nodePortAddresses``. It does no IO.
+"""Adapts the check for a local pod to nodes where kube-proxy does not answer it. It does no IO.
 
 With the traffic policy ``Local``, the sidecar asks kube-proxy at the Service's healthCheckNodePort
 whether this node has a pod. The operator names the node's InternalIP, but kube-proxy opens that
@@ -11,6 +11,9 @@ port only within ``nodePortAddresses``. So the agent changes the check in two ca
 
 In both cases the check passes only with an answer of kube-proxy, so a node whose kube-proxy has
 died loses the addresses. The change is part of the sidecar's file, and outlasts the agent.
+
+kube-proxy never opens the port of a Service that has a proxy of its own. Unless that proxy opens
+it, the agent's pods decide alone.
 """
 
 import contextlib
@@ -31,6 +34,9 @@ from carp_common.documents.outdated import (
 from carp_common.documents.schema import PARSE_ERRORS
 
 Address = IPv4Address | IPv6Address
+_PASSES: EntryCheck = {"link": {"interface": "lo"}}
+_FAILS: EntryCheck = {"restartGrace": "0s"}
+"""The closed port fails the check at once."""
 
 
 class PodCheck(NamedTuple):
@@ -57,6 +63,8 @@ class Facts:
     limit: Callable[[], NodePortLimit | None]
     """Asks kube-proxy for its ``nodePortAddresses``."""
     backends: Callable[[], Backends]
+    own_proxy_pods: Callable[[], Mapping[int, bool]]
+    """Returns whether this node has a pod, by the port of each Service with a proxy of its own."""
 
 
 def pod_checks(node: CarpNode) -> frozenset[PodCheck]:
@@ -90,6 +98,8 @@ def change_for(check: PodCheck, facts: Facts) -> EntryCheck:
         return {}
     if others := [str(address) for address in listeners if facts.is_own(address)]:
         return {"httpGet": {"host": min(others), "port": check.port}}
+    if (has_pod := facts.own_proxy_pods().get(check.port)) is not None:
+        return _PASSES if has_pod else _FAILS
     # Without a limit, a closed port means that kube-proxy does not know the Service.
     limit = facts.limit()
     if limit is None or not limit.may_close(check.host):
@@ -104,7 +114,7 @@ def _change_by_pods(check: PodCheck, limit: NodePortLimit, facts: Facts) -> Entr
     pods = (pod for address in check.virtual_ips for pod in backends.get(address, ()))
     if any(pod.host == facts.node and not pod.is_terminating for pod in pods):
         return {"httpGet": {"host": limit.health_host, "port": limit.health_port, "path": "/livez"}}
-    return {"restartGrace": "0s"}  # The closed port fails the check at once.
+    return _FAILS
 
 
 def with_changes(node: CarpNode, changes: Changes) -> CarpNode:
@@ -120,7 +130,15 @@ def _changed(group: GroupEntry, changes: Changes) -> GroupEntry:
     if pod_check is None or pod_check not in changes:
         return group
     checks: list[EntryCheck] = [
-        {**check, **changes[pod_check]} if check["name"] == ENDPOINT_CHECK else check
+        _changed_check(check, changes[pod_check]) if check["name"] == ENDPOINT_CHECK else check
         for check in group["healthChecks"]
     ]
     return {**group, "healthChecks": checks}
+
+
+def _changed_check(check: EntryCheck, change: EntryCheck) -> EntryCheck:
+    changed = check | change
+    if "link" in change:
+        changed.pop("httpGet", None)
+        changed.pop("restartGrace", None)
+    return changed

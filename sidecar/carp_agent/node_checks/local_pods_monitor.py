@@ -6,7 +6,7 @@ import socket
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks import kube_proxy
@@ -52,6 +52,10 @@ class LocalPodsMonitor:
         self._virtual_ips = frozenset[str]()
         self._backends: Backends = {}
         self._uses_pods = False
+        self._lacks_services = False
+        """Whether the last poll needed the Services before the view had listed them."""
+        if view:
+            view.on_own_proxy_pods = self._wake.set
         self._view_due = time.monotonic() + _FIRST_VIEW_S
         self.changes: Changes | None = None
         """The result. It is None until the checks of the first CarpNode have been evaluated."""
@@ -82,16 +86,18 @@ class LocalPodsMonitor:
 
     def poll(self, now: float) -> None:
         """Evaluate all checks once."""
-        self._uses_pods = False
+        self._uses_pods = self._lacks_services = False
         facts = Facts(
             node=self._node,
             listeners=_listeners(),
             is_own=functools.cache(self._is_own),
             limit=functools.cache(lambda: kube_proxy.node_port_limit(self._kube_proxy_port)),
             backends=self._last_known_backends,
+            own_proxy_pods=self._own_proxy_pods,
         )
         changes = {check: change for check in self._checks if (change := change_for(check, facts))}
-        awaits_view = self._uses_pods and not self._backends and now < self._view_due
+        lacks_view = self._lacks_services or (self._uses_pods and not self._backends)
+        awaits_view = lacks_view and now < self._view_due
         if changes != self.changes and not awaits_view:
             self.changes = changes
             self._on_change()
@@ -102,6 +108,11 @@ class LocalPodsMonitor:
             self._uses_pods = True
             self._backends = self._view.backends or self._backends
         return self._backends
+
+    def _own_proxy_pods(self) -> Mapping[int, bool]:
+        pods = self._view.own_proxy_pods if self._view else {}
+        self._lacks_services = pods is None
+        return pods or {}
 
     def _is_own(self, address: Address) -> bool:
         return str(address) not in self._virtual_ips and _is_local(address)

@@ -7,12 +7,13 @@ and the agent can skip needless writes.
 import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
+from http import HTTPStatus
 
 from msgspec import structs
 
 from carp_agent.errors import BadResponse
 from carp_common.documents.json_types import Json
-from carp_common.documents.outdated import DEMOTION_NAME
+from carp_common.documents.outdated import DEMOTION_NAME, ENDPOINT_CHECK
 from carp_common.documents.schema import PARSE_ERRORS, read, within_limits, write
 from carp_common.objects.group_report import (
     AddressConflict,
@@ -47,6 +48,8 @@ from carp_common.status.sidecar import (
 
 _STATES = {"INIT": "Init", "BACKUP": "Backup", "MASTER": "Master", "HANDOVER": "Handover"}
 _INTERFACE_STATES = {"up": "Up", "down": "Down", "missing": "Missing"}
+_NO_POD = CheckResult(ENDPOINT_CHECK, False, "no ready pod", HTTPStatus.SERVICE_UNAVAILABLE.value)
+"""The result that kube-proxy's answer gives on a node without a pod."""
 _EMPTY = GroupReport("")
 """Its nested documents stand for missing ones."""
 _UNSPECIFIED_ADDRESSES = ("0.0.0.0", "::")
@@ -91,6 +94,8 @@ class StatusInput:
     """The groups whose new configuration could not be written to the sidecar's file."""
     terminating: Collection[str] = ()
     """The addresses that only terminating pods serve."""
+    without_local_pod: Collection[str] = ()
+    """The addresses for which the agent, in place of kube-proxy, knows that no pod is here."""
     forwarding_faults: Mapping[str, str] = field(default_factory=dict)
     """Why this node cannot pass packets on to the pods, by group name."""
     parked: Collection[str] = ()
@@ -311,8 +316,12 @@ def _with_master_fields(
     """
     virtual_ips = {entry["address"] for entry in addresses}
     services = {service for service, address in inputs.without_pods if address in virtual_ips}
+    checks = report.health_checks
+    if not virtual_ips.isdisjoint(inputs.without_local_pod):
+        checks = tuple(_NO_POD if one.name == ENDPOINT_CHECK else one for one in checks)
     return structs.replace(
         report,
+        health_checks=checks,
         missing_addresses=tuple(entry["address"] for entry in addresses if not entry["held"]),
         services_without_pods=tuple(sorted(services)),
         terminating_pods_serve=not virtual_ips.isdisjoint(inputs.terminating),

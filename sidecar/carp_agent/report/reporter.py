@@ -249,6 +249,7 @@ class Reporter:
             outdated_view=self.view.outdated,
             unwritten=rollout.unwritten,
             terminating=self.view.terminating,
+            without_local_pod=self.view.without_local_pod,
             forwarding_faults=self.forwarding_faults or {},
             parked=self._parked,
             logged_warnings=self.logged_warnings,

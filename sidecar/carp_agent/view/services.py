@@ -11,7 +11,7 @@ ValueError, LookupError, TypeError or AttributeError for an object that should b
 
 import json
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
@@ -75,6 +75,10 @@ class Service(NamedTuple):
     """What the operator has accepted, if the Service has egress."""
     created: str = ""
     has_selector: bool = True
+    has_own_proxy: bool = False
+    """Whether kube-proxy ignores the Service, so that the detour must not serve it either."""
+    health_port: int = 0
+    """The healthCheckNodePort, which a Service has only with the policy ``Local``."""
 
 
 class Slice(NamedTuple):
@@ -94,6 +98,8 @@ class Slice(NamedTuple):
     """The addresses of this node's pods that the Service's selector matches, ready or not."""
     selected_on: tuple[str, ...] = ()
     """All nodes with such pods."""
+    lacks_node_names: bool = False
+    """Whether one of ``pods`` has no nodeName, which is optional in a slice that a user writes."""
 
 
 class _Pod(NamedTuple):
@@ -173,6 +179,8 @@ def read_service_untrusted(body: Any) -> Service:
         Grant.decode_untrusted(status.condition(GRANT_CONDITION).message),
         service.metadata.creation_timestamp,
         bool(spec.selector),
+        has_own_proxy=k8s.PROXY_NAME_LABEL in service.metadata.labels,
+        health_port=spec.health_check_node_port,
     )
 
 
@@ -217,6 +225,7 @@ def read_slice_untrusted(node: str, body: Any) -> Slice:
         own_zone,
         selected_here=_canonical(text for host, text in selected if host == node),
         selected_on=tuple(sorted({sys.intern(host) for host, _ in selected})),
+        lacks_node_names=not all(pod.node for pod in pods),
     )
 
 
@@ -301,13 +310,15 @@ def endpoints_by_address(
     }
 
 
-def without_pods(service: Service, found: Sequence[Frontend]) -> tuple[str, ...]:
+def without_pods(
+    service: Service, slices: Sequence[Slice], found: Sequence[Frontend]
+) -> tuple[str, ...]:
     """Return the addresses assigned by kubecarp at which no port leads to a pod.
 
     ``found`` are the frontends of the Service. The frontends of a Service that is too large list no
     pods, but we assume that it has some.
     """
-    if not service.has_selector:
+    if not service.has_selector and (not slices or pod_count(slices)):
         return ()  # Something other than pods may answer, such as the Envoy of Cilium's Gateways.
     if service.grant and all(port.number == _DISCARD_PORT for port in service.ports):
         return ()  # It exists only for egress, as for a CronJob, so no client misses a pod.
@@ -320,16 +331,10 @@ def without_pods(service: Service, found: Sequence[Frontend]) -> tuple[str, ...]
     return tuple(text for packed, text in service.assigned if packed in empty)
 
 
-def with_hosts(frontend: Frontend, owners: Mapping[bytes, str]) -> Frontend:
-    """Fill in the node of each endpoint that has no node name but the address of a node.
-
-    The endpoints of the API servers are an example. ``owners`` maps node addresses to node names.
-    """
-    endpoints = (
-        pod if pod.host else pod._replace(host=owners.get(pod.address, ""))
-        for pod in frontend.endpoints
-    )
-    return frontend._replace(endpoints=tuple(endpoints))
+def pod_nodes(endpoint_slice: Slice) -> Iterator[tuple[bytes, str]]:
+    """Yield the packed address and the node of each endpoint that may get connections."""
+    for pod in map(_Pod._make, json.loads(endpoint_slice.pods)):
+        yield bytes.fromhex(pod.address), pod.node
 
 
 def pod_count(slices: Iterable[Slice]) -> int:

@@ -14,9 +14,8 @@ import math
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
-from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -30,6 +29,7 @@ from carp_agent.view.egress import (
     node_networks_untrusted,
 )
 from carp_agent.view.egress_addresses import store_egress_addresses
+from carp_agent.view.endpoint_hosts import EndpointHosts
 from carp_agent.view.services import (
     Address,
     Service,
@@ -43,7 +43,6 @@ from carp_agent.view.services import (
     read_reset_after_untrusted,
     read_service_untrusted,
     read_slice_untrusted,
-    with_hosts,
     without_pods,
 )
 from carp_common.documents.detour_view import (
@@ -64,7 +63,7 @@ from carp_common.runtime.logs import Log
 
 # The API path and the label selector of each watch.
 _NODES = "/api/v1/nodes", ""
-_SERVICES = "/api/v1/services", "!service.kubernetes.io/service-proxy-name"
+_SERVICES = "/api/v1/services", ""
 _SLICES = "/apis/discovery.k8s.io/v1/endpointslices", "!service.kubernetes.io/headless"
 _API_SLICES = (
     "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices",
@@ -88,6 +87,8 @@ class ViewStatus(NamedTuple):
     """Each Service without a ready pod, as namespace/name, with its address."""
     terminating: frozenset[str] = frozenset()
     """The addresses whose clients this node passes to terminating pods."""
+    without_local_pod: frozenset[str] = frozenset()
+    """The addresses with a proxy of their own and the policy ``Local`` that have no pod here."""
 
 
 class _Rendered(NamedTuple):
@@ -97,6 +98,10 @@ class _Rendered(NamedTuple):
     without_pods: tuple[str, ...]
     backends: Backends
     local_pods: frozenset[tuple[str, bool]]
+    lacks_hosts: bool = False
+    """Whether the node of an endpoint is unknown."""
+    has_pod_for_own_proxy: bool | None = None
+    """With a proxy of its own and the policy ``Local``: whether it has a ready pod on this node."""
 
 
 class ViewFile:
@@ -104,7 +109,8 @@ class ViewFile:
 
     The file lists these frontends (a frontend is one port at one address of a Service):
 
-    * The frontends at the addresses that kubecarp has assigned.
+    * The frontends at the addresses that kubecarp has assigned, unless their Service has a proxy
+      of its own.
     * The frontends at all ClusterIPs, if ``cluster_ips`` is set.
     * The frontend of the Service ``kubernetes``, if the cluster has several API servers.
 
@@ -172,13 +178,17 @@ class ViewFile:
         been removed from the endpoints.
         """
         self._rendered: dict[tuple[str, Service, tuple[Slice, ...], str], _Rendered] = {}
-        """A cache of each Service's lines, keyed by all inputs except ``_node_by_address``."""
-        self._node_by_address: dict[bytes, str] = {}
-        """The name of the node for each InternalIP."""
+        """A cache of each Service's lines, keyed by all inputs except ``_endpoint_hosts``."""
+        self._endpoint_hosts = EndpointHosts()
         self._written: list[bytes] | None = None
         self._crash_message = self._last_warning = ""
         self.backends: Backends | None = None
         """The pods behind each virtual IP. None until they are listed, and empty if that fails."""
+        self.own_proxy_pods: dict[int, bool] | None = None
+        """Whether this node has a ready pod, by healthCheckNodePort, for Services with a proxy of
+        their own. It is None until they are listed, and stays as it is if the view fails."""
+        self.on_own_proxy_pods: Callable[[], None] = lambda: None
+        """Called when ``own_proxy_pods`` has changed."""
         self.network_problem = ""
         """What this node's Node object says against its pod network."""
 
@@ -272,6 +282,8 @@ class ViewFile:
             self._log_problem(problem)
             if lines is not None:
                 self.backends = {} if problem else self._all_backends()
+            if lines is not None and not problem:
+                self._follow_own_proxies()
             self._report(problem)
             # The pause gathers a burst of changes into one version of the file.
             pause_ends_at = time.monotonic() + _PAUSE_S
@@ -279,6 +291,16 @@ class ViewFile:
                 self._follow_local_pods(pause_ends_at)
             if not ended.wait(pause_ends_at - time.monotonic()):
                 self._wait_for_change()
+
+    def _follow_own_proxies(self) -> None:
+        pods = {
+            service.health_port: rendered.has_pod_for_own_proxy
+            for (_, service, *_), rendered in self._rendered.items()
+            if rendered.has_pod_for_own_proxy is not None
+        }
+        if pods != self.own_proxy_pods:
+            self.own_proxy_pods = pods
+            self.on_own_proxy_pods()
 
     def _send_hints(self, *, is_listed: bool) -> bool:
         """Say which addresses have a local pod, and return whether that is known of any."""
@@ -348,10 +370,17 @@ class ViewFile:
             for address, pods in (self.backends or {}).items()
             if any(pod.is_terminating for pod in pods)
         )
+        without_local_pod = frozenset(
+            address
+            for rendered in services.values()
+            if rendered.has_pod_for_own_proxy is False
+            for address in rendered.backends
+        )
         status = ViewStatus(
             problem or self._services.delay or self._slices.delay or self._nodes.delay,
             unserved,
             terminating,
+            without_local_pod,
         )
         if status != self._status:
             self._status = status
@@ -381,12 +410,14 @@ class ViewFile:
         the previous file stays until all lists are complete.
         """
         self._egress = ()
-        services = self._services.summaries()
-        if services is None:
+        all_services = self._services.summaries()
+        if all_services is None:
             return None
+        services = {name: one for name, one in all_services.items() if not one.has_own_proxy}
+        ours = {packed for one in all_services.values() for packed, _ in one.assigned}
         assigned = dict(address for service in services.values() for address in service.assigned)
         grants = [service.grant for service in services.values() if service.grant]
-        needs_pods = bool(assigned or grants) or self._cluster_ips
+        needs_pods = bool(ours or grants) or self._cluster_ips
         slices = self._read_slices(needs_pods=needs_pods, has_api_service=API_SERVICE in services)
         api_slices = [entry for entry in (slices or {}).values() if entry.service == API_SERVICE]
         self._covers_api = self._covers_api or pod_count(api_slices) > 1
@@ -400,13 +431,16 @@ class ViewFile:
         if slices is None or hosts is None:
             return None
         reachable_hosts = tuple(sorted(host for host, _ in hosts.values() if host.addresses))
-        self._index_node_addresses(reachable_hosts)
+        self._index_hosts(hosts.values(), all_services, slices.values())
+        lines = self._frontends(all_services, slices, ours)
+        lacking_hosts = (name for (name, *_), one in self._rendered.items() if one.lacks_hosts)
         header = View(
             self._node,
             reachable_hosts,
             addresses=tuple(sorted(assigned.values())),
             spread=self._local_spread(),
             reset_after=self._reset_limits(),
+            unknown_nodes=tuple(lacking_hosts),
             is_current=self._has_api and not (self._services.delay or self._slices.delay),
         )
         if grants:
@@ -416,7 +450,7 @@ class ViewFile:
             inside.update(*(grant.inside for grant in grants))
             self._egress = tuple(egress_entries(services, slices.values()))
             header = header._replace(egress=self._egress, inside=tuple(sorted(inside)))
-        return [encode(header), *self._frontends(services, slices, set(assigned))]
+        return [encode(header), *lines]
 
     def _read_slices(self, *, needs_pods: bool, has_api_service: bool) -> dict[str, Slice] | None:
         """Return the EndpointSlices that the view may need, or None until they are listed."""
@@ -429,16 +463,19 @@ class ViewFile:
             self._ensure_watch("the API servers", self._api_slices.run)
         return {} if self._api_slices.problem else self._api_slices.summaries() or {}
 
-    def _index_node_addresses(self, hosts: tuple[Host, ...]) -> None:
-        # If a new node has the address of a dead one, the ready node sorts last and wins.
-        by_readiness = sorted(hosts, key=lambda host: host.ready)
-        node_by_address = {
-            ip_address(address).packed: host.name
-            for host in by_readiness
-            for address in host.addresses
-        }
-        if node_by_address != self._node_by_address:
-            self._node_by_address = node_by_address
+    def _index_hosts(
+        self,
+        nodes: Collection[tuple[Host, tuple[str, ...]]],
+        services: dict[str, Service],
+        slices: Collection[Slice],
+    ) -> None:
+        index = EndpointHosts.of(sorted(host for host, _ in nodes))
+        unnamed = {one.service for one in slices if one.lacks_node_names} - {API_SERVICE}
+        if any(self._cluster_ips or services[name].assigned for name in unnamed & services.keys()):
+            cidrs = ((host.name, text) for host, texts in nodes for text in texts if "/" in text)
+            index = index.with_pod_networks(cidrs, slices)
+        if index != self._endpoint_hosts:
+            self._endpoint_hosts = index
             # Any cached line may name the node that had an address before.
             self._rendered = {}
 
@@ -479,7 +516,7 @@ class ViewFile:
             addresses = tuple(
                 address for address in service.addresses if self._is_listed(name, address, assigned)
             )
-            if not addresses:
+            if not addresses or (service.has_own_proxy and not service.assigned):
                 continue
             inputs = name, service._replace(addresses=addresses), tuple(slices_of[name]), zone
             self._rendered[inputs] = (
@@ -496,13 +533,31 @@ class ViewFile:
     def _render_service(
         self, name: str, service: Service, slices: tuple[Slice, ...], zone: str
     ) -> _Rendered:
+        found = list(frontends(name, service, slices, self._node, zone))
+        if service.has_own_proxy:
+            return self._render_with_own_proxy(service, slices, found)
+        # For kube-proxy, an endpoint without a node name is local to no node.
         resolved = [
-            with_hosts(frontend, self._node_by_address)
-            for frontend in frontends(name, service, slices, self._node, zone)
+            one if one.policy_local else self._endpoint_hosts.complete(one) for one in found
         ]
+        pods = (pod for frontend in resolved if frontend.external for pod in frontend.endpoints)
         return _Rendered(
             b"".join(map(encode_frontend, resolved)),
-            without_pods(service, resolved),
-            backends_of(resolved, self._node, self._node_by_address),
+            without_pods(service, slices, resolved),
+            backends_of(resolved, self._node, self._endpoint_hosts.by_address),
             local_pods_of(resolved, self._node),
+            lacks_hosts=not all(pod.host for pod in pods),
+        )
+
+    def _render_with_own_proxy(
+        self, service: Service, slices: tuple[Slice, ...], found: list[Frontend]
+    ) -> _Rendered:
+        """Return no lines and no pods, because we do not know how that proxy reaches the pods."""
+        local_pods = local_pods_of(map(self._endpoint_hosts.complete, found), self._node)
+        return _Rendered(
+            b"",
+            without_pods(service, slices, found),
+            {address: frozenset() for _, address in service.assigned},
+            frozenset(),
+            has_pod_for_own_proxy=any(has_pod for _, has_pod in local_pods) if local_pods else None,
         )

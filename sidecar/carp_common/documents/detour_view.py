@@ -72,6 +72,8 @@ class SkipReason(StrEnum):
     """The view omits the Service's endpoints, because there are too many."""
     NO_OTHER_POD = "NoOtherPod"
     """No endpoint is on a host that answers."""
+    UNKNOWN_NODE = "UnknownNode"
+    """An endpoint has no ``nodeName``. Only that endpoint is never avoided."""
 
 
 class Host(NamedTuple):
@@ -190,6 +192,8 @@ class View(NamedTuple):
     The detour finds that out itself (``carp_detour.continuity``), so it is not in the file.
     """
 
+    unknown_nodes: tuple[str, ...] = ()
+    """The Services with an endpoint whose node is unknown."""
     ends_egress: bool = False
     """Whether the agent lists no egress, if the ``problem`` is the proxy's. Not in the file."""
 
@@ -268,6 +272,7 @@ class _Extras(Document):
     egress: tuple[Egress, ...] = ()
     inside: tuple[str, ...] = ()
     current: bool = True
+    unplaced: tuple[str, ...] = ()
 
 
 class _FrontendLine(Document, rename={"skip_reason": "obstacle"}):
@@ -295,8 +300,9 @@ def encode(view: View) -> bytes:
         [group if group.tcp_only else group[:2] for group in view.spread],
         *view.reset_after,
     ]
-    if view.egress or not view.is_current:
-        fields.append(msgspec.structs.asdict(_Extras(view.egress, view.inside, view.is_current)))
+    extras = _Extras(view.egress, view.inside, view.is_current, view.unknown_nodes)
+    if extras != _Extras():
+        fields.append(msgspec.structs.asdict(extras))
     header = json.dumps(fields, separators=(",", ":")).encode()
     return b"".join([header, b"\n", *map(encode_frontend, view.frontends)])
 
@@ -347,6 +353,7 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
             egress=tuple(entry.checked() for entry in extras.egress),
             inside=extras.inside,
             is_current=extras.current,
+            unknown_nodes=extras.unplaced,
         )
     except (TypeError, KeyError, OverflowError, RecursionError) as error:
         raise ValueError(str(error)) from error

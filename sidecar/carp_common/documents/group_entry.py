@@ -41,6 +41,7 @@ class EntryCheck(TypedDict, total=False):
     period: str
     restartGrace: str
     httpGet: dict[str, Any]
+    link: dict[str, str]
     dns: dict[str, Any]
     atVirtualIp: bool
 

@@ -131,7 +131,8 @@ class DetourReport(Document):
     translated_services: int | None = None
     """The number of Services whose connections are redirected away from the avoided hosts."""
     skipped_services: Annotated[tuple[SkippedService, ...] | None, at_most(16)] = None
-    """The Services with pods on avoided hosts that the detour leaves to kube-proxy."""
+    """The Services with pods on avoided hosts that the detour leaves to kube-proxy, and those
+    with an endpoint whose node is unknown."""
     draining_connections: int | None = field(default=None, name="olderConnections")
     """The number of connections that are still draining at addresses that this node has handed
     over."""

@@ -213,6 +213,10 @@ class Node(Object):
 # ---- Services ------------------------------------------------------------------------------------
 
 
+PROXY_NAME_LABEL = "service.kubernetes.io/service-proxy-name"
+"""kube-proxy ignores a Service with this label, because another proxy serves it."""
+
+
 class Port(Document):
     """A port of a Service or of an EndpointSlice."""
 
@@ -348,6 +352,8 @@ class Pod(Object):
 class WorkloadSpec(Document):
     replicas: int | None = None
     template: Pod = Pod()
+    running: bool | None = None
+    run_strategy: str = ""
 
 
 class WorkloadStatus(Document):
@@ -356,12 +362,13 @@ class WorkloadStatus(Document):
     desired_number_scheduled: int = 0
     current_number_scheduled: int = 0
     number_ready: int = 0
+    printable_status: str = ""
 
 
 class Workload(Object):
-    """A Deployment, a StatefulSet or a DaemonSet.
+    """A Deployment, a StatefulSet, a DaemonSet, or a VirtualMachine of KubeVirt.
 
-    The items of a list do not name their kind, so this class has the fields of all three.
+    The items of a list do not name their kind, so this class has the fields of all of them.
     """
 
     spec: WorkloadSpec = WorkloadSpec()

@@ -7,7 +7,7 @@ all hosts answer, the part has no rules in the kernel.
 import contextlib
 import time
 
-from carp_common.documents.detour_view import Frontend, View
+from carp_common.documents.detour_view import Frontend, SkipReason, View
 from carp_common.family import Family
 from carp_common.kernel import conntrack
 from carp_common.kernel.nft_decoding import read_elements
@@ -86,7 +86,10 @@ class Translator:
 
     def status(self) -> DetourReport:
         """Return how many Services are translated, and which ones cannot be."""
-        skipped = dict(self.plan.skipped).items()
+        reasons = dict(self.plan.skipped)
+        for name in self._view.unknown_nodes:
+            reasons.setdefault(name, SkipReason.UNKNOWN_NODE)
+        skipped = reasons.items()
         return DetourReport(
             translated_services=len({frontend.service for frontend in self.plan.translated}),
             skipped_services=tuple(SkippedService(name, reason.value) for name, reason in skipped),

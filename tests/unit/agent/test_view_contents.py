@@ -25,7 +25,7 @@ from carp_common.documents.egress import GRANT_CONDITION, Block, Egress, Grant
 from lab.fakes.endpoint_slices import endpoint, endpoint_slice, selected_slice, service
 
 VIP, CLUSTER_IP, POD, OTHER_POD = "192.0.2.1", "10.96.0.9", "10.244.1.1", "10.244.2.1"
-NODES, SERVICES, SLICES = "", "!service.kubernetes.io/service-proxy-name", "!service.kubernetes.io/headless"
+NODES, SERVICES, SLICES = "nodes", "services", "!service.kubernetes.io/headless"
 SPREAD, RESET_AFTER, OF_USERS = "kubecarp.io/spread", "kubecarp.io/reset-after", "!kubecarp.io/pool"
 API_SLICES = "kubernetes.io/service-name=kubernetes"
 TERMINATING = {"ready": False, "terminating": True}
@@ -61,11 +61,11 @@ class Cache:
 
 
 class Site(dict):
-    """The writer of the view on node a, and its caches by their label selectors."""
+    """The writer of the view on node a, and its caches by their label selectors or kinds."""
 
     def __init__(self, folder, monkeypatch, **options):
-        def add_cache(connection, _path, labels, *callbacks):
-            return self.setdefault(labels, Cache(connection, *callbacks))
+        def add_cache(connection, path, labels, *callbacks):
+            return self.setdefault(labels or path.rpartition("/")[2], Cache(connection, *callbacks))
 
         monkeypatch.setattr(view_file, "ResourceCache", add_cache)
         monkeypatch.setattr(view_file.ViewFile, "_start_thread", lambda _self, _name, run: run(None))
@@ -253,3 +253,64 @@ def test_a_service_beyond_a_limit_is_skipped_but_does_not_lack_pods(site, monkey
     site[SERVICES].bodies = [web(ports=ports, loadBalancerSourceRanges=["10.0.0.0/8"])]
     assert [one.skip_reason for one in site.view().frontends] == 2 * [None if fits else SkipReason.TOO_LARGE]
     assert site.news == []
+
+
+def by_hand(site, *endpoints, other_pod=OTHER_POD, **spec):
+    """Give web a slice that a user has written, beside a usual Service with a pod on b."""
+    site[SERVICES].bodies = [web(selector={}, **spec)]
+    site[SLICES].bodies = [endpoint_slice("web", *endpoints), selected_slice("dns", endpoint(other_pod, "b"))]
+    for body, cidr in zip(site[NODES].bodies, ("10.244.2.0/24", "10.244.1.0/24"), strict=False):
+        body["spec"] = {"podCIDRs": [cidr]}
+
+
+@pytest.mark.parametrize(
+    "address, options, host",
+    [
+        (POD, {}, "a"),
+        ("10.0.0.2", {}, "b"),
+        pytest.param("198.51.100.1", {}, "", id="outside"),
+        pytest.param(POD, {"other_pod": "10.244.1.77"}, "", id="the plugin ignores podCIDRs"),
+        pytest.param(POD, {"other_pod": "10.244.99.1"}, "", id="the plugin has ranges of its own"),
+        pytest.param(POD, {"other_pod": "10.0.0.2"}, "", id="no pod confirms podCIDRs"),
+        pytest.param(POD, {"externalTrafficPolicy": "Local"}, "", id="kube-proxy has no local pod"),
+    ],
+)
+def test_an_endpoint_with_only_an_address_gets_its_node_or_the_view_says_that_it_lacks_one(
+    site, address, options, host
+):
+    by_hand(site, {"addresses": [address]}, **options)
+    view = site.view()
+    assert view.frontends[0].endpoints == (Endpoint(packed(address), 8080, host),)
+    assert view.unknown_nodes == (() if host else ("default/web",))
+
+
+@pytest.mark.parametrize(
+    "fields", [{"endpoints": None}, {"endpoints": [endpoint(POD, "a", conditions={"ready": False})]}]
+)
+def test_a_slice_of_a_user_without_a_ready_endpoint_is_reported(site, fields):
+    by_hand(site, endpoint(POD, "a"))
+    site.view()
+    site[SLICES].bodies[0] |= fields
+    site.view()
+    assert site.news == [ViewStatus(without_pods=(("default/web", VIP),))]
+
+
+@pytest.mark.parametrize("ports", [None, [{}], [{"name": "http"}]])
+def test_a_slice_without_a_port_number_leads_to_no_pod_as_in_kube_proxy(site, ports):
+    by_hand(site, endpoint(POD, "a"))
+    site[SLICES].bodies[0]["ports"] = ports
+    assert site.view().frontends[0].endpoints == ()
+
+
+def test_a_service_with_a_proxy_of_its_own_is_kept_from_the_detour_but_its_pods_are_followed(site):
+    site[SERVICES].bodies = [web(externalTrafficPolicy="Local", healthCheckNodePort=30000)]
+    site[SERVICES].bodies[0]["metadata"]["labels"] = {"service.kubernetes.io/service-proxy-name": "own"}
+    site.writer.on_own_proxy_pods = told = Mock()
+    view = site.view()
+    assert (view.frontends, view.addresses, site.writer.own_proxy_pods) == ((), (), {30000: True})
+    site.set_pods(endpoint(POD, "a", conditions=TERMINATING), endpoint(OTHER_POD, "b"))
+    site.view()
+    assert site.news == [ViewStatus(without_local_pod=frozenset([VIP]))]
+    site[SLICES].problem = "it fails"
+    site.view()
+    assert (site.writer.own_proxy_pods, told.call_count) == ({30000: False}, 2)

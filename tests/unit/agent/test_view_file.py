@@ -330,8 +330,9 @@ def test_a_watch_is_not_resumed_from_a_version_that_a_restore_has_taken_back(ver
 
 
 @pytest.mark.parametrize("spec, reported", [({"selector": {"app": "web"}}, ("192.0.2.1",)), ({}, ())])
-def test_only_a_service_with_a_selector_can_lack_pods(spec, reported):
+def test_a_placeholder_is_enough_for_a_service_without_a_selector(spec, reported):
     """The Service of a Cilium Gateway has none, and its slice has a placeholder at a port without a name."""
     summary = read_service_untrusted(service("web", "192.0.2.1", clusterIPs=["10.96.0.9"], **spec))
     placeholder = read_slice_untrusted("a", endpoint_slice("web", endpoint("192.0.2.192", ""), port_name=""))
-    assert without_pods(summary, list(frontends("default/web", summary, [placeholder], "a", ""))) == reported
+    found = list(frontends("default/web", summary, [placeholder], "a", ""))
+    assert without_pods(summary, [placeholder], found) == reported

@@ -355,7 +355,7 @@ def service(name: str, *addresses: str, waiting: str = "") -> Json:
     said = ("False", "PoolExhausted", waiting) if waiting else ("True", "Assigned", ", ".join(addresses))
     condition = dict(zip(("status", "reason", "message"), said, strict=True)) | {"type": "kubecarp.io/AddressAssigned"}
     status = {"loadBalancer": {"ingress": [{"ip": address} for address in addresses]}, "conditions": [condition]}
-    spec = {"type": "LoadBalancer", "ports": [{"port": 80}]}
+    spec = {"type": "LoadBalancer", "ports": [{"port": 80}], "selector": {"app": name}}
     return {"kind": "Service", "metadata": {"name": name, "namespace": "default"}, "spec": spec, "status": status}
 
 

@@ -170,7 +170,10 @@ def _master_outage(
             "the Service proxy does not report whether it has a ready pod: "
             f"{report.failing_checks[ENDPOINT_CHECK]}"
         )
-        remedy = "check that it runs there, and that its nodePortAddresses include the node"
+        remedy = (
+            "check that it runs there, and that its nodePortAddresses include the node, or set "
+            "detour.enabled=true if the Service has a proxy of its own"
+        )
         return Outage(reason=Reason.MASTER_CANNOT_SERVE, message=f"{effect}: {cause}; {remedy}")
     if group.made and KUBE_PROXY_CHECK in report.failing_checks:
         answer = report.failing_checks[KUBE_PROXY_CHECK]

@@ -32,7 +32,7 @@ class Node:
         (self.check,) = self.stored.groups[0]["healthChecks"]
         self.check["httpGet"]["host"] = "10.77.0.1"
         self.port = port
-        self.view = SimpleNamespace(backends={VIP: {Backend(b"pod", "a")}})
+        self.view = SimpleNamespace(backends={VIP: {Backend(b"pod", "a")}}, own_proxy_pods={})
         self.monitor = local_pods_monitor.LocalPodsMonitor("a", 10256, self.view, lambda: None)
         self.pages = {"/livez": b"{}"}
         self.limit("10.88.0.0/24")
@@ -117,3 +117,17 @@ def test_another_check_of_the_same_name_is_left_alone(node, fields):
     assert pod_checks(node.stored)
     node.check |= fields
     assert not pod_checks(node.stored)
+
+
+@pytest.mark.parametrize("has_pod, change", [(True, {"link": {"interface": "lo"}}), (False, FAILS)])
+def test_with_a_proxy_of_its_own_the_pods_decide_unless_that_proxy_answers(node, server, has_pod, change):
+    node.pages.clear()
+    node.check["restartGrace"] = "30s"
+    node.view.own_proxy_pods = None
+    assert node.change() is None
+    node.view.own_proxy_pods = {node.port: has_pod}
+    assert node.change() == change
+    (check,) = with_changes(node.stored, node.monitor.changes).groups[0]["healthChecks"]
+    assert ("httpGet" in check) != has_pod
+    server.listen()
+    assert node.change() == {"httpGet": {"host": "127.0.0.1", "port": node.port}}

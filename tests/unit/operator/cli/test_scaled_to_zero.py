@@ -2,6 +2,10 @@
 
 import pytest
 
+from carp_common.documents.schema import read
+from carp_common.objects import k8s
+from carp_operator.api.service import Service
+from carp_operator.cli.model.scaled_to_zero import wants_no_pod
 from carp_operator.kube import paths
 from unit.operator.cli.faults import Scene, failing
 from unit.operator.fake_cluster import run
@@ -12,6 +16,11 @@ DEPLOYMENTS, STATEFUL_SETS, PODS = paths.deployments("default"), paths.stateful_
 
 def workload(replicas, labels=WEB):
     return {"spec": {"replicas": replicas, "template": {"metadata": {"labels": labels | {"tier": "front"}}}}}
+
+
+def machine(status, **spec):
+    template = {"metadata": {"labels": WEB}}
+    return {"metadata": {"name": "vm"}, "spec": spec | {"template": template}, "status": {"printableStatus": status}}
 
 
 @pytest.fixture(params=["Cluster", "Local"])
@@ -72,3 +81,20 @@ def test_a_service_that_is_scaled_to_zero_fails_only_its_own_check(cluster_with,
 def test_a_service_that_should_have_a_ready_pod_fails_the_check_of_the_cluster(cluster_with, lists):
     code, out, _ = run(cluster_with(lists), "status", "--check")
     assert (code, "ready pod" in out) == (1, True), out
+
+
+@pytest.mark.parametrize(
+    "body, selector, expected",
+    [
+        (machine("Stopped", runStrategy="Halted"), WEB, True),
+        (machine("Stopped", running=False), {"vm.kubevirt.io/name": "vm"}, True),
+        (machine("Stopped", runStrategy="Manual"), WEB | {"vmi.kubevirt.io/id": "vm"}, True),
+        (machine("Stopped", runStrategy="Halted"), {"vm.kubevirt.io/name": "other"}, False),
+        (machine("Stopped", runStrategy="Always"), WEB, False),
+        (machine("Stopped", running=True), WEB, False),
+        (machine("CrashLoopBackOff", runStrategy="RerunOnFailure"), WEB, False),
+    ],
+)
+def test_a_virtual_machine_counts_as_scaled_to_zero_if_it_was_stopped(body, selector, expected):
+    service = Service(namespace="default", name="vm", selector=selector)
+    assert wants_no_pod(service, [read(k8s.Workload, body)]) is expected
