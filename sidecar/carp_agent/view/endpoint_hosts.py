@@ -47,17 +47,18 @@ class EndpointHosts(NamedTuple):
         pods = (pod for one in slices if one.selected_on for pod in pod_nodes(one))
         in_pod_network = (pod for pod in pods if pod[0] not in self.by_address)
         sample = list(islice(in_pod_network, _SAMPLED_PODS))
-        is_confirmed = sample and all(extended._find(address) == node for address, node in sample)
+        is_confirmed = sample and all(extended.node_of(address) == node for address, node in sample)
         return extended if is_confirmed else self
 
     def complete(self, frontend: Frontend) -> Frontend:
         """Fill in the node of each endpoint that has none, if it is known."""
         endpoints = (
-            pod if pod.host else pod._replace(host=self._find(pod.address))
+            pod if pod.host else pod._replace(host=self.node_of(pod.address))
             for pod in frontend.endpoints
         )
         return frontend._replace(endpoints=tuple(endpoints))
 
-    def _find(self, address: bytes) -> str:
+    def node_of(self, address: bytes) -> str:
+        """Return the node of a packed address, or "" if it is unknown."""
         in_network = (name for network, name in self.by_network if network.has(address))
         return self.by_address.get(address) or next(in_network, "")

@@ -51,6 +51,7 @@ from carp_common.documents.detour_view import (
     HEARTBEAT_S,
     REWRITE_S,
     VIEW_FILE,
+    Frontend,
     Host,
     Spread,
     View,

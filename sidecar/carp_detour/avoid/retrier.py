@@ -55,7 +55,7 @@ class Retrier:
     def __init__(self, kernel: Kernel = LINUX) -> None:
         self._netfilter = kernel.connect()
         self._frontends: tuple[Frontend, ...] = ()
-        self._followed = self._frontends
+        self._followed: tuple[Frontend, ...] = ()
         """The frontends that the thread has seen last."""
         self._left_at = -math.inf
         """When a frontend last lost a pod."""

@@ -78,7 +78,7 @@ def test_a_service_with_a_malformed_grant_is_served_without_egress(message):
 @pytest.mark.parametrize("port, unserved", [(9, ()), (80, ("10.77.0.100",))])
 def test_a_service_that_exists_only_for_egress_may_lack_pods(port, unserved):
     read = granted("10.77.0.100", ports=[{"port": port}], selector={"app": "web"})
-    assert without_pods(read, list(frontends("default/web", read, [], "a", ""))) == unserved
+    assert without_pods(read, [], list(frontends("default/web", read, [], "a", ""))) == unserved
 
 
 def test_the_networks_of_a_node_are_those_of_its_pods_and_all_its_addresses():

@@ -197,3 +197,9 @@ def test_a_worker_runs_a_step_after_a_wake_during_the_last_one_and_then_finishes
     assert second_step.wait(10)
     worker.stop()
     assert calls == ["step", "step", "finish"]
+
+
+def test_a_service_with_an_endpoint_of_an_unknown_node_is_named_before_a_host_dies():
+    translator = Translator(Tables().kernel())
+    translator.update(VIEW._replace(unknown_nodes=("default/web",)), HEALTHY)
+    assert write(translator.status())["skippedServices"] == [{"name": "default/web", "reason": "UnknownNode"}]

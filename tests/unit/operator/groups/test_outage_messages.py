@@ -42,7 +42,8 @@ def failing(*names, **fields):
             failing("endpoint", httpStatus=404),
             (
                 "the Service proxy does not report whether it has a ready pod: no; "
-                "check that it runs there, and that its nodePortAddresses include the node"
+                "check that it runs there, and that its nodePortAddresses include the node, "
+                "or set detour.enabled=true if the Service has a proxy of its own"
             ),
         ),
         (

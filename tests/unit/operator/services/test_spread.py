@@ -160,3 +160,17 @@ def test_the_reset_after_of_a_pool_reaches_the_detours_through_a_label_of_its_gr
         group = cluster.objects[Kind.GROUP]["lan-1"]
         assert (RESET_AFTER_LABEL in group["metadata"]["labels"]) == bool(settings)
         assert not settings or read_reset_after_untrusted(group) == ((ADDRESS, limit_s),)
+
+
+def test_a_service_with_a_proxy_of_its_own_is_not_spread_and_says_so():
+    cluster = spreading()
+    body = cluster.objects[Kind.SERVICE]["web"]
+    labels = {"service.kubernetes.io/service-proxy-name": "own"}
+    cluster.put(Kind.SERVICE, body | {"metadata": body["metadata"] | {"labels": labels}})
+    cluster.rest()
+    cluster.now += 11
+    cluster.rest()
+    assert "spread" not in cluster.status("lan-1")
+    conditions = cluster.objects[Kind.SERVICE]["web"]["status"]["conditions"]
+    (spread,) = (one for one in conditions if one["type"] == "kubecarp.io/Spread")
+    assert (spread["reason"], "service-proxy-name" in spread["message"]) == ("MasterServes", True)
