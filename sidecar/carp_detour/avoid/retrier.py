@@ -34,9 +34,15 @@ from carp_detour.worker import Worker
 
 _PERIOD_S = 1.0
 """The shortest time from one scan to the next."""
+_FIRST_SCAN_S = 0.5
+"""The time from the loss of a pod to the first scan.
+
+An earlier scan would miss the attempts that clients are about to make, and put off the next scan
+until after their first retransmission, which follows after a second.
+"""
 _BACKOFF = 0.25
 """The pause between two scans, as a share of the time since the last pod has left."""
-_HANDSHAKE_S = 0.2
+_HANDSHAKE_S = 0.1
 """How long a living pod gets to answer an attempt that a scan has seen."""
 _PAUSE_FACTOR = 20
 """The shortest time between two scans of one kind, as a multiple of their processor time."""
@@ -60,6 +66,7 @@ class Retrier:
         self._left_at = -math.inf
         """When a frontend last lost a pod."""
         self._scanned_at = time.monotonic() - _PERIOD_S
+        self._first_scan_at = -math.inf
         self._allowed_at = {_FULL: -math.inf, _QUICK: -math.inf}
         self._suspects: list[conntrack.Connection] = []
         self._delete_at = 0.0
@@ -111,6 +118,8 @@ class Retrier:
         # Pods may have left while no detour ran, so the first view counts as a change too.
         if left or not before:
             self._left_at = now
+            if self._first_scan_at <= self._scanned_at:
+                self._first_scan_at = now + _FIRST_SCAN_S
 
     def _due_at(self) -> float:
         if self._suspects:
@@ -119,7 +128,7 @@ class Retrier:
         if age_s >= PROXY_LAG_S:
             return math.inf
         pause_s = max(_PERIOD_S, _BACKOFF * age_s)
-        return max(self._scanned_at + pause_s, min(self._allowed_at.values()))
+        return max(self._scanned_at + pause_s, self._first_scan_at, min(self._allowed_at.values()))
 
     def _scan(self, now: float) -> None:
         self._scanned_at = now

@@ -62,7 +62,7 @@ def table(monkeypatch):
 @pytest.mark.parametrize("state", [SYN_SENT, conntrack.CLOSE])
 def test_a_dead_connection_to_a_former_pod_is_deleted(table, pods, state):
     table.connections = [entry(state)]
-    table.show(*pods, for_s=0.3)
+    table.show(*pods, for_s=0.7)
     assert table.connections == []
 
 
@@ -93,13 +93,14 @@ def test_an_attempt_stays_while_its_pod_may_get_new_connections(table, pods, fie
 @pytest.mark.parametrize("later", [entry(conntrack.ESTABLISHED), entry(SYN_SENT, NEW)])
 def test_an_attempt_that_succeeds_just_after_the_scan_stays(table, later):
     table.connections = [entry(SYN_SENT)]
-    table.show(NEW, for_s=0.1)
+    table.show(NEW, for_s=0.55)
+    assert table.scans
     table.connections = [later]
     table.run(100)
     assert table.connections == [later]
 
 
-@pytest.mark.parametrize("lag_s, limit_s", [(0.5, 1), (3.5, 1), (50, 13)])
+@pytest.mark.parametrize("lag_s, limit_s", [(0.75, 1), (3.75, 1), (50, 13)])
 def test_an_entry_that_a_late_kube_proxy_has_made_is_deleted_too(table, lag_s, limit_s):
     table.show(NEW, for_s=lag_s)
     table.connections = [entry(SYN_SENT)]
@@ -110,7 +111,7 @@ def test_an_entry_that_a_late_kube_proxy_has_made_is_deleted_too(table, lag_s, l
 def test_a_new_detour_deletes_what_was_left_while_none_ran(monkeypatch):
     table = Table(monkeypatch)
     table.connections = [entry(SYN_SENT)]
-    table.show(NEW, for_s=0.3)
+    table.show(NEW, for_s=0.7)
     assert table.connections == []
 
 
@@ -144,7 +145,7 @@ def test_removing_100_pods_costs_at_most_one_scan_each_second_and_then_none(tabl
 def test_a_failed_scan_is_reported_and_repeated(table):
     table.connections = [entry(SYN_SENT)]
     table.error = OSError("no buffer space")
-    table.show(NEW, for_s=0.5)
+    table.show(NEW, for_s=0.75)
     assert "may not reach a new pod: no buffer space" in table.part.status().problems[0]
     table.error = None
     table.run(1)
