@@ -70,6 +70,19 @@ def _own_namespace() -> str:
     help="Also serve Services without a loadBalancerClass (default).",
 )
 @click.option(
+    "--extra-class",
+    "extra_classes",
+    multiple=True,
+    metavar="NAME",
+    help="Also serve Services with this loadBalancerClass. Can be repeated.",
+)
+@click.option(
+    "--values-config-map",
+    default="",
+    metavar="NAME",
+    help="The ConfigMap in which the chart lists the CarpPools and CarpGroups of its values.",
+)
+@click.option(
     "--node-labels",
     is_flag=True,
     help="Label each Node with the virtual IPs that it holds. Needs the right to patch Nodes.",
@@ -107,6 +120,8 @@ def run(
     leader_election: bool,
     services: bool,
     classless: bool,
+    extra_classes: tuple[str, ...],
+    values_config_map: str,
     node_labels: bool,
     mark_pods: bool,
     log_format: str,
@@ -133,6 +148,8 @@ def run(
         leader_election=leader_election,
         services=services,
         classless=classless,
+        extra_classes=extra_classes,
+        values_config_map=values_config_map,
         node_labels=node_labels,
         mark_pods=mark_pods,
     )

@@ -19,6 +19,10 @@ class Settings:
     """Give addresses to Services of type LoadBalancer."""
     classless: bool = True
     """Also give addresses to Services without a loadBalancerClass."""
+    extra_classes: tuple[str, ...] = ()
+    """Further values of loadBalancerClass to serve."""
+    values_config_map: str = ""
+    """The ConfigMap with the pools and groups of the Helm values, if there are any."""
     node_labels: bool = False
     """Label each Node with the virtual IPs that it holds."""
     mark_pods: bool = False

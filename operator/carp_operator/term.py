@@ -14,6 +14,7 @@ from functools import partial
 
 from carp_operator import __version__
 from carp_operator.controller.cache import Cache
+from carp_operator.controller.helm_values import HelmValues
 from carp_operator.controller.node_labels import NodeLabels
 from carp_operator.controller.reconciler import Reconciler
 from carp_operator.controller.watch import (
@@ -61,11 +62,20 @@ class Term:
 
     def __init__(self, settings: Settings, api: Api, metrics: Metrics, identity: str) -> None:
         self.cache = Cache(settings.first_vhid, settings.last_vhid)
-        planner = ServicePlanner(classless=settings.classless) if settings.services else None
+        planner = (
+            ServicePlanner(classless=settings.classless, extra_classes=settings.extra_classes)
+            if settings.services
+            else None
+        )
         self.reconciler = Reconciler(
             api, self.cache, Planner(make_key), metrics, settings.namespace, identity, planner
         )
         self._labels = NodeLabels(api, self.cache, enabled=settings.node_labels)
+        self._values = (
+            [HelmValues(api, self.cache, settings.namespace, settings.values_config_map)]
+            if settings.values_config_map
+            else []
+        )
         self._needs_list = asyncio.Event()
         watches = partial(Watches, api, self.cache, self._wake, self._needs_list.set)
         self.watches = [watches(settings.namespace)]
@@ -86,7 +96,12 @@ class Term:
     async def work(self) -> None:
         """Watch and reconcile until an ApiError or a WatchError. Any other exception is a bug."""
         await check_definitions(self._api, services=self._services)
-        await until_one_ends(self._reconcile(), *(watch.run() for watch in self.watches))
+        # The values do not wait for the watches, so their objects exist when Helm has waited.
+        await until_one_ends(
+            self._reconcile(),
+            *(watch.run() for watch in self.watches),
+            *(values.run() for values in self._values),
+        )
 
     async def _reconcile(self) -> None:
         if self._services:
@@ -109,6 +124,8 @@ class Term:
     def _wake(self) -> None:
         self.reconciler.wake()
         self._labels.wake()
+        for values in self._values:
+            values.wake()
 
     async def _relist_periodically(self) -> None:
         """List all objects at an interval, and whenever a watch may have missed something."""

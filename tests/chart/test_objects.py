@@ -1,20 +1,23 @@
-"""The values `pools` and `groups`: what Helm refuses, and what the Job does with its rights in a real API server."""
+"""The values `pools` and `groups`: what Helm refuses, and what the operator does with them in a real API server."""
 
-import sys
+import json
 
 import pytest
 import yaml
 
-from chart.helm import CHART, NAMESPACE, RELEASE, HelmError, find_object, one_of
-from chart.installation import GROUP, Installation, install, upgrade
-from chart.rendered import assert_least_privileges
+from chart.helm import CHART, NAMESPACE, RELEASE, Helm, HelmError, find_object, one_of
+from chart.installation import GROUP, IN_FORCE_S, Installation, install, upgrade
 from lab.fakes.manifests import carp_group
-from lab.kube.control_plane import LOCAL_SERVER
+from lab.hosts.namespace import LabError, wait_until
+from lab.kube.control_plane import LOCAL_SERVER, kubeconfig
+from lab.kube.operator_process import Operator
 from lab.kube.services import POOL, carp_pool
 
 with_api_server = pytest.mark.needs("netns", "kubernetes", "helm4")
 
 RANGE, OTHER_RANGE = "192.0.2.200-192.0.2.209", "192.0.2.210-192.0.2.219"
+ADDED = "192.0.2.220-192.0.2.229"
+CHECK = {"name": "web", "httpGet": {"port": 80}}
 API_GROUP = {"addresses": ["192.0.2.10"], "annotations": {"kubecarp.io/api-address-checked": "true"}}
 
 
@@ -30,52 +33,61 @@ def installation(control_plane, tmp_path):
 
 
 @pytest.fixture
-def run_job(installation, tmp_path):
-    """Run the program of the Job under its account, because no kubelet does. Returns its output."""
+def operator(installation, tmp_path):
+    """The operator with the rights of the chart, because no kubelet runs its pod."""
     plane = installation.plane
-
-    def run(values):
-        text = installation.helm.run("template", RELEASE, str(CHART), "-n", NAMESPACE, values=values)
-        objects = [one for one in yaml.load_all(text, yaml.CSafeLoader) if one]
-        for one in objects:
-            if one["metadata"].get("labels", {}).get("app.kubernetes.io/component") == "apply":
-                plane.api.apply(one)
-        pod = one_of(objects, "Job")["spec"]["template"]["spec"]
-        file = tmp_path / "objects.json"
-        file.write_text(one_of(objects, "ConfigMap", "kubecarp-apply")["data"]["objects.json"])
-        account = plane.credentials(tmp_path / "account", pod["serviceAccountName"], NAMESPACE)
-        host, port = LOCAL_SERVER.removeprefix("https://").split(":")
-        environment = f"KUBERNETES_SERVICE_HOST={host}", f"KUBERNETES_SERVICE_PORT={port}"
-        program = pod["containers"][0]["args"][0]
-        command = "env", *environment, sys.executable, "-c", program, str(file), str(account)
-        return plane.namespace.run("sh", "-c", '"$@" 2>&1', "sh", *command, check=False)
-
-    return run
+    upgrade(installation.helm, values=lan())
+    pod = plane.api.get("apps/v1/Deployment", "kubecarp-operator", NAMESPACE)["spec"]["template"]["spec"]
+    (option,) = (word for word in pod["containers"][0]["args"] if word.startswith("--values"))
+    login = kubeconfig(
+        tmp_path / "login", LOCAL_SERVER, plane.ca, {"token": plane.token(pod["serviceAccountName"], NAMESPACE)}
+    )
+    process = Operator(plane, login, tmp_path).start(option)
+    yield process
+    assert process.stop() == 0
+    assert "Traceback" not in process.log()
 
 
-def test_without_entries_the_chart_has_no_job_and_no_further_rights(helm):
+def wait_spec(api, kind, name, **fields):
+    return api.wait(kind, name, lambda one: fields.items() <= one["spec"].items(), f"has {fields}")
+
+
+def wait_event(api, reason, text):
+    def is_told():
+        events = api.list("events.k8s.io/v1/Event", "default")
+        return any(one["reason"] == reason and text in one["note"] for one in events)
+
+    wait_until(is_told, 30, f"an Event says {text}", 0.1)
+
+
+def test_without_entries_the_operator_gets_no_further_rights(helm):
     assert helm.render({"pools": {"lan": None}, "groups": None}) == helm.render()
-    assert not find_object(helm.render(), "Job")
+    assert not find_object(helm.render(), "ConfigMap", "kubecarp-values")
 
 
-def test_entries_add_only_a_job_that_may_write_them(helm):
+def test_entries_add_a_config_map_and_the_rights_for_their_names(helm):
+    def rules(objects):
+        return [rule for one in objects if one["kind"].endswith("Role") for rule in one["rules"]]
+
     before = helm.render()
     objects = helm.render(lan() | {"groups": {"api": API_GROUP}})
-    assert all(one in objects for one in before)
-    added = [one for one in objects if one not in before]
-    assert {one["kind"] for one in added} == {"ConfigMap", "ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Job"}
+    assert len(objects) == len(before) + 1
     assert [
-        (rule["resources"], rule["resourceNames"], rule["verbs"]) for rule in one_of(added, "ClusterRole")["rules"]
+        (rule["resources"], rule["resourceNames"], rule["verbs"])
+        for rule in rules(objects)
+        if rule not in rules(before)
     ] == [
-        (["carpgroups"], ["api"], ["get", "create", "patch"]),
-        (["carppools"], ["lan"], ["get", "create", "patch"]),
+        (["carpgroups"], ["api"], ["create", "patch"]),
+        (["carppools"], ["lan"], ["create", "patch"]),
+        (["configmaps"], ["kubecarp-values"], ["list", "watch"]),
     ]
-    assert_least_privileges(added)
+    # A hook would wait for the health of the release.
+    assert "annotations" not in one_of(objects, "ConfigMap", "kubecarp-values")["metadata"]
 
 
-def test_kubectl_gets_a_new_job_for_new_values(helm):
-    first, second = (one_of(helm.render(values), "Job")["metadata"]["name"] for values in (lan(), lan(priority=1)))
-    assert first != second
+def test_a_change_of_an_entry_restarts_no_pod(helm):
+    first, second = helm.render(lan()), helm.render(lan(priority=1))
+    assert [one["kind"] for one in first if one not in second] == ["ConfigMap"]
 
 
 @pytest.mark.parametrize(
@@ -104,7 +116,7 @@ def test_a_typo_is_refused_with_its_place(helm, values, message):
 
 def test_each_spelling_of_a_range_is_accepted(helm):
     ranges = ["192.0.2.200-239", "192.0.2.10 - 19", "192.0.2.64/28", "192.0.2.5", "::1000-::10ff", "2001:db8::/120"]
-    assert find_object(helm.render(lan(addresses=ranges)), "Job")
+    assert find_object(helm.render(lan(addresses=ranges)), "ConfigMap", "kubecarp-values")
 
 
 def test_the_examples_are_valid_entries(helm):
@@ -115,64 +127,104 @@ def test_the_examples_are_valid_entries(helm):
             if entries := {"CarpPool": "pools", "CarpGroup": "groups"}.get(kind):
                 values[entries][f"example-{len(values[entries])}"] = one["spec"]
     assert all(values.values())
-    assert find_object(helm.render(values), "Job")
+    assert find_object(helm.render(values), "ConfigMap", "kubecarp-values")
 
 
 @with_api_server
-def test_the_job_creates_and_changes_objects_and_deletes_none(installation, run_job):
-    api = installation.plane.api
-    values = lan(autoAssign=False) | {"groups": {"intranet": {"addresses": ["192.0.2.10"], "vhid": 7}}}
-    assert run_job(values) == "CarpGroup intranet is applied\nCarpPool lan is applied\n"
-    before = api.get(POOL, "lan")
-    assert before["spec"]["autoAssign"] is False
-    run_job(lan(addresses=[OTHER_RANGE]))
-    after = api.get(POOL, "lan")
-    assert (after["spec"]["addresses"], after["spec"]["autoAssign"]) == ([OTHER_RANGE], True)
-    assert after["metadata"]["uid"] == before["metadata"]["uid"]
+def test_the_values_change_what_they_list_and_keep_the_edits(installation, operator):
+    api, helm = installation.plane.api, installation.helm
+    before = wait_spec(api, POOL, "lan", addresses=[RANGE])
+    intranet = {"groups": {"intranet": {"addresses": ["192.0.2.10"], "vhid": 7}}}
+    upgrade(helm, values=lan(autoAssign=False, priority=1) | intranet)
+    wait_spec(api, POOL, "lan", autoAssign=False)
+    wait_spec(api, GROUP, "intranet", vhid=7)
 
-    notes = upgrade(installation.helm, "--reset-values")
+    edit = {"spec": {"addresses": [RANGE, ADDED], "priority": 5, "group": {"resetAfter": "30s"}}}
+    installation.plane.run("kubectl", "patch", "carppool", "lan", "--type=merge", "-p", json.dumps(edit))
+    difference = "spec.priority is 5 after an edit, but 1 in the Helm values"
+    wait_event(api, "ValuesDiffer", difference)
+    assert f"CarpPool lan: {difference}" in upgrade(helm, values=lan(addresses=[OTHER_RANGE], priority=1) | intranet)
+    after = wait_spec(api, POOL, "lan", addresses=[ADDED, OTHER_RANGE], autoAssign=True, priority=5)
+    assert (after["metadata"]["uid"], after["spec"]["group"]["resetAfter"]) == (before["metadata"]["uid"], "30s")
+
+    helm.run("rollback", RELEASE, "--namespace", NAMESPACE)
+    after = wait_spec(api, POOL, "lan", addresses=[ADDED, RANGE], autoAssign=False, priority=5)
+    notes = upgrade(helm, "--reset-values")
     assert "kubectl delete carpgroup intranet\n  kubectl delete carppool lan" in notes
-    installation.helm.run("uninstall", RELEASE, "--namespace", NAMESPACE)
-    assert api.get(POOL, "lan") == after
+    helm.run("uninstall", RELEASE, "--namespace", NAMESPACE)
+    assert api.get(POOL, "lan")["spec"] == after["spec"]
     assert api.get(GROUP, "intranet")["spec"]["vhid"] == 7
 
 
 @with_api_server
-def test_the_job_changes_nothing_if_the_api_server_refuses_one_object(installation, run_job):
-    output = run_job(lan(addresses=["fd00:::1"]) | {"groups": {"api": API_GROUP}})
-    assert output.startswith("CarpPool lan of the Helm values cannot be applied: ")
-    assert "spec.addresses" in output
-    assert installation.plane.api.list(GROUP) == []
-
-
-@with_api_server
-def test_a_pool_that_was_applied_by_hand_is_adopted_only_with_all_its_addresses(installation, run_job):
+def test_an_entry_that_the_api_server_refuses_is_reported_and_blocks_no_other(installation, operator):
     api = installation.plane.api
-    api.create(carp_pool("lan", OTHER_RANGE, autoAssign=False))
-    assert f"lack {OTHER_RANGE} of the existing CarpPool lan, which was not created" in run_job(lan())
-    assert api.get(POOL, "lan")["spec"]["addresses"] == [OTHER_RANGE]
-    run_job(lan(addresses=[OTHER_RANGE, RANGE]))
-    spec = api.get(POOL, "lan")["spec"]
-    assert (spec["addresses"], spec["autoAssign"]) == ([OTHER_RANGE, RANGE], False)
+    wait_spec(api, POOL, "lan", addresses=[RANGE])
+    upgrade(installation.helm, values=lan(addresses=["fd00:::1"]) | {"groups": {"api": API_GROUP}})
+    wait_spec(api, GROUP, "api", addresses=["192.0.2.10"])
+    wait_event(api, "WriteRefused", "the Helm values of CarpPool lan are not applied: ")
+    assert api.get(POOL, "lan")["spec"]["addresses"] == [RANGE]
+    assert operator.figures()['carp_operator_refused_writes{kind="Helm values"}'] == 1
+
+    upgrade(installation.helm, values=lan(addresses=[OTHER_RANGE]))
+    wait_spec(api, POOL, "lan", addresses=[OTHER_RANGE])
+    wait_until(lambda: not any("refused_writes" in name for name in operator.figures()), 10, "the refusal has ended")
 
 
 @with_api_server
-def test_the_job_does_not_take_the_address_of_the_api_away(installation, run_job):
-    run_job({"groups": {"api": API_GROUP}})
-    output = run_job({"groups": {"api": {"addresses": ["192.0.2.11"]}}})
-    assert "lack 192.0.2.10 of the existing CarpGroup api, which has the address of the Kubernetes API" in output
-    assert installation.plane.api.get(GROUP, "api")["spec"]["addresses"] == ["192.0.2.10"]
+def test_an_object_of_the_last_release_follows_the_values_and_keeps_its_edits(installation, operator):
+    api = installation.plane.api
+    for name in "edited", "plain":
+        body = carp_pool(name, f"192.0.2.{len(name)}", priority=3, group={"healthChecks": [CHECK]})
+        body["metadata"]["labels"] = {"kubecarp.io/from-values": "true"}
+        words = "apply", "--server-side", "--field-manager=kubecarp-values", "-f", "-"
+        installation.plane.run("kubectl", *words, stdin=json.dumps(body))
+    added = [{"op": "add", "path": "/spec/addresses/-", "value": ADDED}]
+    installation.plane.run("kubectl", "patch", "carppool", "edited", "--type=json", "-p", json.dumps(added))
+
+    pools = {"edited": {"addresses": ["192.0.2.6"]}, "plain": {"addresses": [OTHER_RANGE]}}
+    upgrade(installation.helm, values={"pools": pools})
+    for name, addresses in ("edited", ["192.0.2.6", ADDED]), ("plain", [OTHER_RANGE]):
+        pool = wait_spec(api, POOL, name, priority=0)
+        assert (pool["spec"]["addresses"], pool["spec"].get("group")) == (addresses, None)
+        assert not pool["metadata"].get("labels")
 
 
 @with_api_server
-def test_helm_refuses_to_lose_an_address_before_it_changes_anything(cluster_helm, api):
+def test_helm_refuses_to_drop_the_address_of_the_api_before_it_changes_anything(cluster_helm, api):
     install(cluster_helm)
-    api.create(carp_pool("lan", OTHER_RANGE))
-    group = carp_group("api", "192.0.2.10")
-    group["metadata"] |= {"annotations": API_GROUP["annotations"], "labels": {"kubecarp.io/from-values": "true"}}
+    group = carp_group("api", "192.0.2.10", "192.0.2.12")
+    record = {"kubecarp.io/applied-values": json.dumps({"spec": {"addresses": ["192.0.2.10"]}})}
+    group["metadata"]["annotations"] = API_GROUP["annotations"] | record
     api.create(group)
-    with pytest.raises(HelmError, match=f"pools.lan.addresses lacks {OTHER_RANGE} .* `kubectl edit carppool lan`"):
-        upgrade(cluster_helm, values=lan())
     with pytest.raises(HelmError, match=r"groups.api.addresses lacks 192.0.2.10 .* address of the Kubernetes API"):
         upgrade(cluster_helm, values={"groups": {"api": {"addresses": ["192.0.2.11"]}}})
     assert len(yaml.safe_load(cluster_helm.run("history", RELEASE, "-n", NAMESPACE, "-o", "yaml"))) == 1
+    upgrade(cluster_helm, values={"groups": {"api": API_GROUP}})
+
+
+@with_api_server
+def test_deleting_the_manifest_deletes_no_pool_and_no_group(control_plane, api, tmp_path):
+    manifest = Helm("helm4", tmp_path).run("template", RELEASE, str(CHART), "-n", NAMESPACE, "--no-hooks")
+    control_plane.add_namespace(NAMESPACE)
+    control_plane.run("kubectl", "apply", "-f", "-", stdin=manifest)
+    crds = "crd/carpgroups.kubecarp.io", "crd/carppools.kubecarp.io"
+    control_plane.run("kubectl", "wait", "--for=condition=Established", *crds)
+    api.create(carp_pool("lan", RANGE))
+    api.create(carp_group("intranet", "192.0.2.10"))
+    wait_until(
+        lambda: not control_plane.run("kubectl", "delete", "--dry-run=server", crds[0], check=False),
+        IN_FORCE_S,
+        "the policy is in force",
+    )
+
+    with pytest.raises(LabError, match="so that your CarpPools and CarpGroups stay"):
+        control_plane.run("kubectl", "delete", "--wait=false", "-f", "-", stdin=manifest)
+    assert api.list("apps/v1/DaemonSet", NAMESPACE) == []
+    assert api.find(POOL, "lan")
+    assert api.find(GROUP, "intranet")
+    wait_until(
+        lambda: control_plane.run("kubectl", "delete", "--dry-run=server", crds[0], check=False),
+        IN_FORCE_S,
+        "the CRDs can be deleted",
+    )

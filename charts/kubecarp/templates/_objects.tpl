@@ -6,12 +6,14 @@ groups: {kind: CarpGroup, plural: carpgroups}
 {{- end -}}
 
 {{/*
-Sets .Values.found.objects to the objects of the values, and .Values.found.leftObjects to those that only earlier values had.
+Sets .Values.found.objects to the entries of the values, and .Values.found.leftObjects to the objects that only earlier values had.
+.Values.found.keptEdits are the edits that contradict the values, as the operator has noted them.
 It fails if an entry is wrong, so Helm stops before it changes anything.
 */}}
 {{- define "kubecarp.findObjects" -}}
 {{- $objects := list -}}
 {{- $left := list -}}
+{{- $edits := list -}}
 {{- range $value, $type := include "kubecarp.objectKinds" . | fromYaml -}}
   {{- $existing := dict -}}
   {{- if $.Capabilities.APIVersions.Has (printf "kubecarp.io/v1alpha1/%s" $type.kind) -}}
@@ -36,26 +38,28 @@ It fails if an entry is wrong, so Helm stops before it changes anything.
       {{- include "kubecarp.checkField" (list $path $schema $entry) -}}
       {{- include "kubecarp.checkAddresses" (list $path $entry.addresses) -}}
       {{- with get $existing $name -}}
-        {{- include "kubecarp.checkKeepsAddresses" (list $path . $entry.addresses) -}}
+        {{- include "kubecarp.checkKeepsApiAddress" (list $path . $entry.addresses) -}}
+        {{- range dig "metadata" "annotations" "status.kubecarp.io/kept-edits" "" . | splitList "\n" | compact -}}
+          {{- $edits = append $edits (printf "%s %s: %s" $type.kind $name .) -}}
+        {{- end -}}
       {{- end -}}
       {{- $_ := unset $existing $name -}}
-      {{- $labels := merge (dict "kubecarp.io/from-values" "true") (default dict $entry.labels) -}}
-      {{- $metadata := dict "name" $name "labels" $labels "annotations" (default dict $entry.annotations) -}}
-      {{- $spec := omit $entry "labels" "annotations" -}}
-      {{- $objects = append $objects (dict "apiVersion" "kubecarp.io/v1alpha1" "kind" $type.kind "metadata" $metadata "spec" $spec) -}}
+      {{- $fields := set (pick $entry "labels" "annotations") "spec" (omit $entry "labels" "annotations") -}}
+      {{- $objects = append $objects (dict "kind" $type.kind "name" $name "fields" $fields) -}}
       {{- if and (eq $value "pools") (not $.Values.loadBalancer.enabled) -}}
         {{- fail (printf "%s would have no effect: set loadBalancer.enabled=true, or remove the pool" $path) -}}
       {{- end -}}
     {{- end -}}
   {{- end -}}
   {{- range $name, $object := $existing -}}
-    {{- if dig "metadata" "labels" "kubecarp.io/from-values" "" $object -}}
+    {{- if or (dig "metadata" "annotations" "kubecarp.io/applied-values" "" $object) (dig "metadata" "labels" "kubecarp.io/from-values" "" $object) -}}
       {{- $left = append $left (printf "%s %s" (lower $type.kind) $name) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- $_ := set .Values.found "objects" $objects -}}
 {{- $_ := set .Values.found "leftObjects" $left -}}
+{{- $_ := set .Values.found "keptEdits" $edits -}}
 {{- end -}}
 
 {{/*
@@ -120,18 +124,17 @@ It removes fields that are null, as Helm does elsewhere. The CEL rules are left 
 {{- end -}}
 
 {{/*
-Refuses to take addresses from an object that was applied by hand, or from the group that has the address of the API.
-files/apply.py does the same for rollbacks and `helm template`, which cannot look. Arguments: path, existing object, addresses.
+Refuses values that drop an address from the group that has the address of the API. For rollbacks and `helm template`, which cannot
+look, the operator keeps that address. Arguments: path, existing object, addresses.
 */}}
-{{- define "kubecarp.checkKeepsAddresses" -}}
-{{- $path := index . 0 -}}
+{{- define "kubecarp.checkKeepsApiAddress" -}}
 {{- $object := index . 1 -}}
-{{- $isFromValues := dig "metadata" "labels" "kubecarp.io/from-values" "" $object -}}
-{{- $hasApiAddress := or (eq (dig "metadata" "annotations" "kubecarp.io/api-address-checked" "" $object) "true") (dig "status" "apiAddressUnchecked" false $object) -}}
-{{- range $address := $object.spec.addresses -}}
-  {{- if and (or $hasApiAddress (not $isFromValues)) (not (has $address (last $))) -}}
-    {{- $why := ternary "has the address of the Kubernetes API" "was not created from the values" (not (empty $hasApiAddress)) -}}
-    {{- fail (printf "%s.addresses lacks %s of the existing %s %s, which %s. Add it, or first remove it with `kubectl edit %s %s`" $path $address $object.kind $object.metadata.name $why (lower $object.kind) $object.metadata.name) -}}
+{{- $annotations := dig "metadata" "annotations" dict $object -}}
+{{- if or (eq (get $annotations "kubecarp.io/api-address-checked") "true") (dig "status" "apiAddressUnchecked" false $object) -}}
+  {{- range get $annotations "kubecarp.io/applied-values" | default "{}" | fromJson | dig "spec" "addresses" list -}}
+    {{- if and (has . $object.spec.addresses) (not (has . (last $))) -}}
+      {{- fail (printf "%s.addresses lacks %s of the existing CarpGroup %s, which has the address of the Kubernetes API. Add it, or first remove it with `kubectl edit carpgroup %s`" (first $) . $object.metadata.name $object.metadata.name) -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}

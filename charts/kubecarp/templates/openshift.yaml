@@ -47,9 +47,6 @@ metadata:
 users:
   - {{ print $account (include "kubecarp.operatorServiceAccount" .) | quote }}
   - {{ print $account (include "kubecarp.fullname" .) "-test" | quote }}
-  {{- if .Values.found.objects }}
-  - {{ print $account (include "kubecarp.fullname" .) "-apply" | quote }}
-  {{- end }}
 {{ include "kubecarp.commonConstraints" . }}
 allowHostNetwork: {{ not (empty .Values.operator.hostNetwork) }}
 allowHostPorts: {{ not (empty .Values.operator.hostNetwork) }}

@@ -54,6 +54,12 @@ spec:
             {{- else if not .Values.loadBalancer.classless }}
             - --no-classless
             {{- end }}
+            {{- range .Values.loadBalancer.extraClasses }}
+            - {{ print "--extra-class=" . | quote }}
+            {{- end }}
+            {{- if .Values.found.objects }}
+            - --values-config-map={{ include "kubecarp.fullname" . }}-values
+            {{- end }}
             {{- if .Values.nodeLabels.enabled }}
             - --node-labels
             {{- end }}

@@ -43,6 +43,13 @@ rules:
     resources: [events]
     verbs: [create]
   {{- end }}
+  {{- range .Values.found.objects }}
+  # This object is in the Helm values.
+  - apiGroups: [kubecarp.io]
+    resources: [{{ lower .kind }}s]
+    resourceNames: [{{ .name | quote }}]
+    verbs: [create, patch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -146,6 +153,12 @@ rules:
     resources: [leases]
     resourceNames: [kubecarp-operator]
     verbs: [get, update]
+  {{- if .Values.found.objects }}
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ printf "%s-values" (include "kubecarp.fullname" .) | quote }}]
+    verbs: [list, watch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

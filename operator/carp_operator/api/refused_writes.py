@@ -34,6 +34,8 @@ class Written(StrEnum):
     POOL_STATUS = "status of CarpPool"
     NODE_LABELS = "labels of Node"
     EVENT = "Event"
+    VALUES = "Helm values"
+    """The name of this target is the kind and the name of an object, or empty for all objects."""
 
 
 class WriteTarget(NamedTuple):
@@ -59,6 +61,11 @@ def one_line(error: str) -> str:
 
 def refusal_message(target: object, error: str) -> str:
     """Return the message for a refused write. ``error`` is the API server's reason."""
+    if isinstance(target, WriteTarget) and target.kind == Written.VALUES:
+        return (
+            f"the Helm values of {target.name or 'pools and groups'} are not applied: "
+            f"{one_line(error)}; correct the values or the operator's rights, and it tries again"
+        )
     return (
         f"the API server refuses to write the {target}: {one_line(error)}; "
         "let that policy, quota or webhook admit kubecarp, which tries again by itself"

@@ -5,9 +5,9 @@ from carp_operator.api.names import GROUP, VERSION
 _KUBECARP_API = f"/apis/{GROUP}/{VERSION}"
 
 
-def config_maps() -> str:
-    """The ConfigMaps of all namespaces."""
-    return "/api/v1/configmaps"
+def config_maps(namespace: str = "") -> str:
+    """The ConfigMaps of one namespace, or of all."""
+    return f"/api/v1/namespaces/{namespace}/configmaps" if namespace else "/api/v1/configmaps"
 
 
 def daemon_sets(namespace: str = "") -> str:

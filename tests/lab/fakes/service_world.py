@@ -37,10 +37,10 @@ class ServiceWorld(Cluster):
         self.settle()
         self.begin()
 
-    def begin(self, *, classless: bool = True) -> None:
+    def begin(self, **options: Any) -> None:
         """Another operator."""
         self.restart()
-        self._services = ServicePlanner(classless=classless)
+        self._services = ServicePlanner(**options)
 
     # ---- users ------------------------------------------------------------------------------------------------
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 import click
 
 from carp_operator.api.errors import OperatorError
-from carp_operator.api.names import LOAD_BALANCER_CLASS
+from carp_operator.api.names import OWN_CLASSES
 from carp_operator.api.pool import CarpPool
 from carp_operator.api.reasons import ServiceReason
 from carp_operator.api.service import Service
@@ -75,11 +75,11 @@ def command(
         raise click.UsageError("name Services as NAMESPACE/SERVICE, or use --all")
     cluster = session.cluster
     screen = Screen()
-    by_key = {
-        service.key: service
-        for service in cluster.services(optional=False)
-        if service.load_balancer_class in ("", LOAD_BALANCER_CLASS)
-    }
+    found = cluster.services(optional=False)
+    classes = {*OWN_CLASSES, *(one.load_balancer_class for one in found if one.condition)}
+    if any(one.load_balancer_class not in classes for one in found):
+        classes |= cluster.extra_classes()
+    by_key = {one.key: one for one in found if one.load_balancer_class in classes}
     if all_services:
         chosen = _choose_all(by_key.values(), cluster.pools(), screen)
     else:

@@ -217,7 +217,7 @@ def test_a_service_can_be_named_with_a_namespace():
     [
         (
             {"loadBalancerClass": "kubecarp"},
-            "its loadBalancerClass is kubecarp, and that of kubecarp is kubecarp.io/carp; to change the class, create",
+            "its loadBalancerClass is kubecarp, and that of kubecarp is kubecarp.io/carp; to serve that class too,",
         ),
         ({}, "with loadBalancer.classless=false, a Service needs the loadBalancerClass kubecarp.io/carp"),
     ],

@@ -179,6 +179,21 @@ def test_a_service_that_has_an_address_keeps_it_when_those_without_a_class_get_n
     assert before[0] in checks(cluster)
 
 
+def test_a_service_of_an_extra_class_keeps_its_address_and_is_left_again_with_the_class(cluster):
+    cluster.service("moved", "10.77.0.205", loadBalancerClass="metallb")
+    cluster.service("new", loadBalancerClass="metallb")
+    cluster.service("other", loadBalancerClass="cloud")
+    cluster.rest()
+    assert not checks(cluster)
+    cluster.begin(extra_classes=["metallb"])
+    cluster.rest()
+    assert (cluster.addresses("moved"), cluster.addresses("other")) == (["10.77.0.205"], [])
+    assert set(checks(cluster)) == {"10.77.0.205", *cluster.addresses("new")} != {"10.77.0.205"}
+    cluster.begin()
+    cluster.rest()
+    assert not checks(cluster)
+
+
 def test_addresses_of_a_pool_that_is_split_go_to_groups_of_their_pools(cluster: ServiceWorld) -> None:
     """The pools may want other nodes."""
     for name in "abcdefgh":
