@@ -150,7 +150,52 @@ def test_with_the_init_container_the_first_connection_has_the_address(cluster, v
         assert [egress.wait_address(visits[node]) for node in cluster.nodes] == [0, 0, 0]
 
 
-def test_behind_a_firewall_the_first_connection_of_a_pod_without_the_init_container_gets_the_address(cluster, visits):
+def visit_once(name, servers=SERVERS):
+    """A script that connects at once, and then says how many hundredths of a second that took."""
+    now = "$(cut -d' ' -f1 /proc/uptime | tr -d .)"
+    visits = "".join(f"echo {name} | nc -w 30 {server} 80 & " for server in servers)
+    return f"began={now}; {visits} wait; echo took {name} $(({now} - began)) | nc -w 30 {servers[0]} 80"
+
+
+def test_the_first_connection_of_50_short_lived_pods_has_the_address(cluster, visits):
+    def took(name):
+        return next((int(text.split()[-1]) / 100 for text in list(visits) if text.startswith(f"took {name} ")), None)
+
+    def run(*names):
+        for name in names:
+            app, number = name.split("-")
+            node = f"node-{1 + int(number) % 3}"
+            egress.start_visitor(cluster, name, node, app, script=visit_once(name), restartPolicy="Never")
+        wait_until(lambda: None not in map(took, names), READY_S, f"{names} have connected", 0.1)
+
+    with egress.job_service(cluster), unharmed({"other pods": callers(cluster, "other")}):
+        for number in range(8):
+            run(f"job-{number}")
+            run(f"alone-{number}")
+        for first in range(8, 50, 6):
+            run(*(f"job-{first + one}" for one in range(6)), *(f"beside-{first + one}" for one in range(3)))
+    for app in "job", "beside", "alone":
+        names = [text for text in visits if text.startswith(f"{app}-")]
+        times = sorted(map(took, names))
+        print(f"{app}: {len(names)} pods, median {times[len(times) // 2]} s, longest {times[-1]} s")
+        for name in names:
+            assert ({one.source for one in visits[name]} == set(egress.JOB_VIPS)) == (app == "job"), name
+            assert app == "job" or not {one.source for one in visits[name]} & set(egress.JOB_VIPS), name
+    assert sum(text.startswith("job-") for text in visits) == 50
+
+
+def test_a_pod_that_is_applied_together_with_its_service_has_the_address(cluster, visits):
+    cluster.apply(egress_service("job", egress.JOB_VIPS))
+    try:
+        for node in cluster.nodes:
+            egress.start_visitor(cluster, node, node)
+        assert [egress.wait_address(visits[node]) for node in cluster.nodes] == [0, 0, 0]
+    finally:
+        cluster.plane.run("kubectl", "delete", "pods", "--selector=role=visitor", timeout_s=READY_S)
+        egress.delete_service(cluster, "job")
+
+
+def test_behind_a_firewall_the_first_connection_of_a_pod_gets_the_address(cluster, visits):
     outside = cluster.lab["outside"].namespace
     only_the_address = f"ip daddr {SERVERS[0]} ip saddr != {egress.JOB_VIPS[0]} drop"
     with egress.job_service(cluster):

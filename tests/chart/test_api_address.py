@@ -62,7 +62,7 @@ def leftovers(plane):
 
 
 def test_the_protection_stops_each_deletion_until_the_user_follows_its_message(cluster_helm, control_plane, api):
-    install(cluster_helm)
+    install(cluster_helm, values={"crds": {"keep": False}})  # Otherwise, another policy may refuse first.
     create_groups(api)
     wait_protected(control_plane)
     for name in PROTECTION, f"kubecarp-api-address-warning.{NAMESPACE}":

@@ -70,6 +70,7 @@ defaults of values that were renamed or added after the first release come from 
   {{- include "kubecarp.checkResetAfter" .Values.detour.resetAfter -}}
   {{- $_ := set .Values.found "hasDetour" (and .Values.detour.enabled (or .Values.loadBalancer.enabled .Values.detour.clusterIPs .Values.detour.markPods)) -}}
   {{- $_ := set .Values.found "marksPods" (and .Values.detour.enabled .Values.detour.markPods) -}}
+  {{- $_ := set .Values.found "watchesPods" (and .Values.detour.enabled .Values.loadBalancer.enabled .Values.detour.watchPods) -}}
   {{- include "kubecarp.findObjects" . -}}
 {{- end -}}
 {{- end -}}

@@ -120,6 +120,9 @@ spec:
             - --daemon-set={{ .Release.Namespace }}/{{ include "kubecarp.fullname" . }}-{{ .Values.layout }}
             {{- if .Values.found.hasDetour }}
             - --detour-folder=/run/kubecarp-detour
+            {{- if .Values.found.watchesPods }}
+            - --detour-watch-pods
+            {{- end }}
             {{- if .Values.detour.clusterIPs }}
             - --detour-cluster-ips
             {{- end }}

@@ -209,6 +209,13 @@ class ApiConnection:
             self._http.close()
         self._http = self._socket = None
 
+    def interrupt(self) -> None:
+        """Make the request that another thread waits for fail."""
+        if (connected := self._socket) is not None:
+            with contextlib.suppress(OSError):
+                # The method of a TLS socket would also discard the state that the reader uses.
+                socket.socket.shutdown(connected, socket.SHUT_RDWR)
+
     def request(
         self,
         method: str,

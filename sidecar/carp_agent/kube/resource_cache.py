@@ -60,6 +60,8 @@ class _Listing(Generic[Summary]):
 class ResourceCache(ListWatch, Generic[Summary]):
     """Keeps a summary of each object under the API path ``path`` that matches ``labels``.
 
+    ``fields`` is a field selector.
+
     ``summarize`` converts an object to its summary. If it cannot parse an object, that object is
     left out. Call ``run()`` in a dedicated thread. That thread calls ``changed`` after each change.
     """
@@ -71,10 +73,13 @@ class ResourceCache(ListWatch, Generic[Summary]):
         labels: str,
         summarize: Callable[[Any], Summary],
         changed: Callable[[], None],
+        *,
+        fields: str = "",
     ) -> None:
         super().__init__(connection)
         self._path = path
-        self._labels = labels
+        self._selectors = {"labelSelector": labels} | ({"fieldSelector": fields} if fields else {})
+        self._is_stopped = False
         self._summarize = summarize
         self._changed = changed
         self._summaries: dict[str, Summary] | None = None
@@ -100,12 +105,17 @@ class ResourceCache(ListWatch, Generic[Summary]):
         return None if self._summaries is None else self._summaries.copy()
 
     def run(self, ended: threading.Event) -> None:
-        """List and watch until ``ended`` is set."""
-        while not ended.is_set():
+        """List and watch until ``ended`` is set, or ``stop`` is called."""
+        while not (ended.is_set() or self._is_stopped):
             wait_s = self.once()
             # After an ERROR event, the connection still has unread data of the watch.
             self._connection.close()
             ended.wait(wait_s)
+
+    def stop(self) -> None:
+        """End the watch. Any thread may call this."""
+        self._is_stopped = True
+        self._connection.interrupt()
 
     def _failed(self, error: ApiError | BadResponse) -> None:
         if isinstance(error, BadResponse):
@@ -147,7 +157,7 @@ class ResourceCache(ListWatch, Generic[Summary]):
         self._changed()
 
     def _url(self, query: dict[str, object]) -> str:
-        return f"{self._path}?{urlencode(query | {'labelSelector': self._labels})}"
+        return f"{self._path}?{urlencode(query | self._selectors)}"
 
     @_as_bad_response()
     def _can_resume_untrusted(self) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any
 
+from carp_agent.view.egress_pods import NO_PODS, EgressPods
 from carp_agent.view.services import Service, Slice
 from carp_common.documents.egress import NO_ADDRESS, Egress
 from carp_common.documents.schema import read
@@ -30,7 +31,9 @@ def group_addresses_untrusted(body: Any) -> tuple[str, ...]:
     return tuple(str(ip_interface(text).ip) for text in read(GroupSpec, body["spec"]).addresses)
 
 
-def egress_entries(services: Mapping[str, Service], slices: Iterable[Slice]) -> Iterator[Egress]:
+def egress_entries(
+    services: Mapping[str, Service], slices: Iterable[Slice], local: EgressPods = NO_PODS
+) -> Iterator[Egress]:
     """Yield an entry for each address of each Service with a grant, the oldest Service first.
 
     A family without an address gets an entry too, so that the pods cannot leave over it.
@@ -42,8 +45,11 @@ def egress_entries(services: Mapping[str, Service], slices: Iterable[Slice]) -> 
         if endpoint_slice.service in services and services[endpoint_slice.service].grant:
             pods[endpoint_slice.service].update(endpoint_slice.selected_here)
             nodes[endpoint_slice.service].update(endpoint_slice.selected_on)
+    for name, address in local.selected:
+        pods[name].add(address)
     ports = _ports_by_address(services.values())
     for _, name, grant in granted:
+        is_starting = name in local.starting
         # A further address of a family is one in a former IPv6 prefix.
         newest = {Family.of(packed): packed for packed, _ in reversed(services[name].assigned)}
         for packed, address in services[name].assigned:
@@ -57,12 +63,15 @@ def egress_entries(services: Mapping[str, Service], slices: Iterable[Slice]) -> 
                 nodes=tuple(sorted(nodes[name])),
                 destinations=_in_family(packed, grant.destinations or _EVERYWHERE),
                 service_ports=tuple(sorted(ports[packed])),
+                is_starting=is_starting,
+                problem=local.problem,
             )
         for address in NO_ADDRESS:
             packed = ip_address(address).packed
             destinations = _in_family(packed, grant.destinations or _EVERYWHERE)
-            if Family.of(packed) not in newest and pods[name] and destinations:
-                yield Egress(name, address, (), _in_family(packed, pods[name]), (), destinations)
+            if Family.of(packed) not in newest and (pods[name] or is_starting) and destinations:
+                own = _in_family(packed, pods[name])
+                yield Egress(name, address, (), own, (), destinations, is_starting=is_starting)
 
 
 def _ports_by_address(services: Iterable[Service]) -> defaultdict[bytes, set[int]]:

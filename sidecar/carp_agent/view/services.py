@@ -79,6 +79,8 @@ class Service(NamedTuple):
     """Whether kube-proxy ignores the Service, so that the detour must not serve it either."""
     health_port: int = 0
     """The healthCheckNodePort, which a Service has only with the policy ``Local``."""
+    egress_selector: frozenset[tuple[str, str]] | None = None
+    """The labels of its pods, if it has a ``grant``."""
 
 
 class Slice(NamedTuple):
@@ -171,16 +173,18 @@ def read_service_untrusted(body: Any) -> Service:
     # kube-proxy serves an IP version only if the Service has a ClusterIP of it.
     families = {Family.of(address.packed) for address in cluster_ips}
     proxied = tuple(address for address in addresses if Family.of(address.packed) in families)
+    grant = Grant.decode_untrusted(status.condition(GRANT_CONDITION).message)
     return Service(
         proxied,
         _ports_untrusted(spec.ports),
         spec.session_affinity == "ClientIP",
         tuple(assigned),
-        Grant.decode_untrusted(status.condition(GRANT_CONDITION).message),
+        grant,
         service.metadata.creation_timestamp,
         bool(spec.selector),
         has_own_proxy=k8s.PROXY_NAME_LABEL in service.metadata.labels,
         health_port=spec.health_check_node_port,
+        egress_selector=frozenset(spec.selector.items()) if grant else None,
     )
 
 

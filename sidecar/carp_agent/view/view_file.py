@@ -29,6 +29,7 @@ from carp_agent.view.egress import (
     node_networks_untrusted,
 )
 from carp_agent.view.egress_addresses import store_egress_addresses
+from carp_agent.view.egress_pods import EgressPodWatch
 from carp_agent.view.endpoint_hosts import EndpointHosts
 from carp_agent.view.services import (
     Address,
@@ -115,7 +116,8 @@ class ViewFile:
     * The frontends at all ClusterIPs, if ``cluster_ips`` is set.
     * The frontend of the Service ``kubernetes``, if the cluster has several API servers.
 
-    It lists the nodes if any of these applies, or if ``always_probe`` is set.
+    It lists the nodes if any of these applies, or if ``always_probe`` is set. With
+    ``watches_pods``, it knows of the pods with egress before they start.
     """
 
     def __init__(
@@ -127,6 +129,7 @@ class ViewFile:
         *,
         cluster_ips: bool,
         always_probe: bool = False,
+        watches_pods: bool = False,
         sidecar_folder: str = "",
         on_change: Callable[[ViewStatus], None] = lambda _: None,
         server: Server | None = None,
@@ -147,8 +150,12 @@ class ViewFile:
         self._always_probe = always_probe
         self._changed = threading.Event()
         self._ended = threading.Event()
+        self._urgent = threading.Event()
+        """Ends the pause between two writes."""
+        self._watches_pods = watches_pods
+        self._egress_pods = EgressPodWatch(node, connect, self._start_thread, self._write_at_once)
         self._services = ResourceCache(
-            connect(), *_SERVICES, read_service_untrusted, self._changed.set
+            connect(), *_SERVICES, read_service_untrusted, self._services_changed
         )
         self._slices = ResourceCache(
             connect(), *_SLICES, partial(read_slice_untrusted, node), self._changed.set
@@ -217,6 +224,15 @@ class ViewFile:
     def end(self) -> None:
         """Ask all threads to stop."""
         self._ended.set()
+        self._write_at_once()
+
+    def _write_at_once(self) -> None:
+        self._urgent.set()
+        self._changed.set()
+
+    def _services_changed(self) -> None:
+        if self._watches_pods:
+            self._egress_pods.follow(self._services.summaries() or {})
         self._changed.set()
 
     def _read_node_untrusted(self, body: Any) -> tuple[Host, tuple[str, ...]]:
@@ -258,8 +274,11 @@ class ViewFile:
 
     def _write_until(self, ended: threading.Event) -> None:
         rewrite_at = 0.0
-        while not ended.is_set():
+        while True:
+            self._urgent.clear()
             self._changed.clear()
+            if ended.is_set():
+                return
             problem = (
                 self._crash_message
                 or self._services.problem
@@ -290,7 +309,7 @@ class ViewFile:
             pause_ends_at = time.monotonic() + _PAUSE_S
             if self._send_hints(is_listed=lines is not None):
                 self._follow_local_pods(pause_ends_at)
-            if not ended.wait(pause_ends_at - time.monotonic()):
+            if not self._urgent.wait(pause_ends_at - time.monotonic()):
                 self._wait_for_change()
 
     def _follow_own_proxies(self) -> None:
@@ -314,12 +333,14 @@ class ViewFile:
         """Send hints during a pause. In a rollout, the old pod ends just after another change."""
         has_changed = False
         while (left_s := until - time.monotonic()) > 0 and self._changed.wait(left_s):
+            if self._urgent.is_set():
+                return
             self._changed.clear()
             has_changed = True
             began_s = time.thread_time()
             self._send_hints(is_listed=self._render() is not None)
             rest_s = _REST_FACTOR * (time.thread_time() - began_s)
-            if self._ended.wait(min(rest_s, until - time.monotonic())):
+            if self._urgent.wait(min(rest_s, until - time.monotonic())):
                 return
         if has_changed:
             self._changed.set()  # The file still lacks that change.
@@ -449,8 +470,11 @@ class ViewFile:
             groups = self._user_groups.summaries() or {}
             inside = set[str]().union(*groups.values(), *(own for _, own in hosts.values()))
             inside.update(*(grant.inside for grant in grants))
-            self._egress = tuple(egress_entries(services, slices.values()))
-            header = header._replace(egress=self._egress, inside=tuple(sorted(inside)))
+            pods = self._egress_pods.pods
+            self._egress = tuple(egress_entries(services, slices.values(), pods))
+            header = header._replace(
+                egress=self._egress, inside=tuple(sorted(inside)), known_pods=pods.known
+            )
         return [encode(header), *lines]
 
     def _read_slices(self, *, needs_pods: bool, has_api_service: bool) -> dict[str, Slice] | None:

@@ -194,8 +194,10 @@ class View(NamedTuple):
 
     unknown_nodes: tuple[str, ...] = ()
     """The Services with an endpoint whose node is unknown."""
-    ends_egress: bool = False
-    """Whether the agent lists no egress, if the ``problem`` is the proxy's. Not in the file."""
+    known_pods: tuple[str, ...] = ()
+    """The addresses of this node's pods, while a pod with egress starts."""
+    of_agent: "View | None" = None
+    """The whole view, if this one is empty because of the proxy. Not in the file."""
 
     def reset_limits(self) -> defaultdict[bytes, float | None]:
         """Map any packed address to its ``resetAfter``. None stands for the detour's own time."""
@@ -273,6 +275,7 @@ class _Extras(Document):
     inside: tuple[str, ...] = ()
     current: bool = True
     unplaced: tuple[str, ...] = ()
+    known: tuple[str, ...] = ()
 
 
 class _FrontendLine(Document, rename={"skip_reason": "obstacle"}):
@@ -300,7 +303,7 @@ def encode(view: View) -> bytes:
         [group if group.tcp_only else group[:2] for group in view.spread],
         *view.reset_after,
     ]
-    extras = _Extras(view.egress, view.inside, view.is_current, view.unknown_nodes)
+    extras = _Extras(view.egress, view.inside, view.is_current, view.unknown_nodes, view.known_pods)
     if extras != _Extras():
         fields.append(msgspec.structs.asdict(extras))
     header = json.dumps(fields, separators=(",", ":")).encode()
@@ -354,6 +357,7 @@ def decode_untrusted(data: bytes, known: dict[int, Frontend] | None = None) -> V
             inside=extras.inside,
             is_current=extras.current,
             unknown_nodes=extras.unplaced,
+            known_pods=tuple(str(ip_address(text)) for text in extras.known),
         )
     except (TypeError, KeyError, OverflowError, RecursionError) as error:
         raise ValueError(str(error)) from error

@@ -36,8 +36,8 @@ class EgressReason(StrEnum):
     Remedy: Set ``spec.selector``.
     """
     UNSUPPORTED = "Unsupported"
-    """A node runs no detour of this version, uses Cilium or IPVS, or lacks a kernel option. Only
-    in the last case can it refuse the connections of its pods.
+    """A node uses Cilium or IPVS, or lacks a kernel option, and refuses the connections of its
+    pods. Or it runs no detour, or may not read its pods, so that they can leave with its address.
 
     Remedy: Correct what the message names, or run the pods on other nodes.
     """
@@ -165,6 +165,10 @@ class Egress(NamedTuple):
     """The networks in the family of ``address`` to which the pods connect from it."""
     service_ports: tuple[int, ...] = ()
     """The ports of all Services at the address, which no block may use."""
+    is_starting: bool = False
+    """Whether this node has a pod of the Service whose address is not known yet."""
+    problem: str = ""
+    """Why the agent cannot know that."""
 
     @property
     def has_address(self) -> bool:

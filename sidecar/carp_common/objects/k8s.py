@@ -312,6 +312,7 @@ class Container(Document):
 
 class PodSpec(Document):
     node_name: str = ""
+    host_network: bool = False
     containers: tuple[Container, ...] = ()
 
 
@@ -337,8 +338,13 @@ class ContainerStatus(Document):
     state: ContainerState = ContainerState()
 
 
+class PodIp(Document):
+    ip: str = ""
+
+
 class PodStatus(Status):
     phase: str = ""
+    pod_ips: tuple[PodIp, ...] = field(default=(), name="podIPs")
     container_statuses: tuple[ContainerStatus, ...] = ()
 
 

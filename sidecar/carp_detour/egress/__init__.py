@@ -15,7 +15,7 @@ So a move of the address changes no rule, needs no API server and loses no conne
 A node sends probes from each block, which have to return by the same path as a real reply. It uses
 a block only while they do, and such a block is *proven*. A connection that should have the address
 but cannot get it is refused, so that it never leaves with the node's address. The rules for that
-are the *guard*.
+are the *guard*. ``hold_rules.py`` extends it to pods whose address is not known yet.
 
 A node reports how many ports it needs, and the operator adds blocks. A block that the node no
 longer needs is *draining*: it gets no new connections, and is released once it is empty.

@@ -98,7 +98,7 @@ def build(
     yield from own_lease.grant([version.family])
     yield from _accept_inside(table, version, plan)
     yield from map(table.chain, ("guarded", "translated", "wait", "refuse"))
-    if not guards:
+    if not (guards or plan.holds):
         return
     yield table.base_chain("forwarded", nft.FORWARD, priorities.EGRESS_GUARD)
     # nft: ct state new meta protocol @guard-lease goto guarded

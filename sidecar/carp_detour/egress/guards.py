@@ -9,9 +9,18 @@ from collections.abc import Container, Iterable
 
 from carp_detour.egress.guard_rules import Guarded, Traffic
 from carp_detour.egress.network import Network
-from carp_detour.egress.plan import Plan
+from carp_detour.egress.plan import Guard, Plan
 from carp_detour.egress.proofs import PATIENCE_S
 from carp_detour.kernel.uplink import Neighbor, find_neighbors
+
+
+def traffic_of(guard: Guard, plan: Plan, network: Network) -> Traffic:
+    """Return the connections that a guard covers. Raises OSError."""
+    # Routing rules can give pods other routes than the node has, so any pod is the better example.
+    pod = min(guard.pods or plan.known, default=b"")
+    devices = network.exits(guard.destinations, pod, plan.hosts)
+    devices = devices.union(*map(network.devices, guard.addresses or [b""]))
+    return Traffic(guard.pods, devices, guard.destinations)
 
 
 class Guards:
@@ -39,11 +48,9 @@ class Guards:
         self._find_neighbors(pod for guard in plan.guards for pod in guard.other_pods)
         guarded = []
         for guard in plan.guards:
-            devices = network.exits(guard.destinations, min(guard.pods, default=b""), plan.hosts)
-            devices = devices.union(*map(network.devices, guard.addresses or [b""]))
             known = guard.other_pods & self._neighbors.keys()
             neighbors = frozenset(self._neighbors[pod] for pod in known)
-            traffic = Traffic(guard.pods, devices, guard.destinations, neighbors)
+            traffic = traffic_of(guard, plan, network)._replace(neighbors=neighbors)
             guarded.append(Guarded(traffic, guard.service in waiting))
         return tuple(guarded)
 

@@ -17,7 +17,7 @@ from carp_common.kernel.nft_decoding import read_elements
 from carp_common.objects.detour_report import DetourReport
 from carp_detour.departure import is_replaced
 from carp_detour.egress import connections, guard_rules, rules
-from carp_detour.egress.guards import Guards
+from carp_detour.egress.guards import Guards, traffic_of
 from carp_detour.egress.network import Network
 from carp_detour.egress.outdated import is_outdated, outdating_facts
 from carp_detour.egress.plan import (
@@ -43,8 +43,8 @@ from carp_detour.part import TICK_S
 from carp_detour.worker import Worker
 
 _CILIUM = (
-    "Cilium's masquerading can bypass the rules of kubecarp, so its pods keep the node's address; "
-    "use Cilium's own egress gateway"
+    "Cilium's masquerading can bypass the rules of kubecarp, so its pods are refused or keep the "
+    "node's address; use Cilium's own egress gateway"
 )
 _STRICT_RP_FILTER = Finding(
     EgressReason.NO_REPLIES,
@@ -58,7 +58,8 @@ class EgressPart:
 
     It has its own thread, because reading conntrack can take long. While the agent's view has a
     problem, the rules stay as they are until their leases end. Removing them would break open
-    connections, and the agent or kube-proxy may be back in a moment.
+    connections, and the agent or kube-proxy may be back in a moment. A node without a supported
+    proxy, and without such rules, refuses the connections of its pods.
     """
 
     def __init__(self, folder: Path, kernel: Kernel = LINUX) -> None:
@@ -66,7 +67,8 @@ class EgressPart:
         self._kernel = kernel
         self._netfilter = kernel.connect()
         self._tables = {family: _Table(self._netfilter, family) for family in rules.TABLES}
-        self._inputs: tuple[View, dict[Family, Plan]] = View(""), {}
+        self._inputs: tuple[View, dict[Family, Plan], bool] = View(""), {}, True
+        """The view, its plans, and whether the proxy of this node allows a translation."""
         self._peers = frozenset[str]()
         """The addresses of the other nodes whose detours answer."""
         self._own_addresses: list[str] = []
@@ -77,11 +79,12 @@ class EgressPart:
         """Recompute the egress plan and wake the thread, if the view has changed for egress."""
         living = (host for host in view.hosts if snapshot.status_of(host.name).is_responsive)
         self._peers = snapshot.probes.in_ring & {one for host in living for one in host.addresses}
-        problem = "" if view.ends_egress else view.problem
-        view = view._replace(frontends=()) if view.egress else View(view.node, problem=problem)
-        if view == self._inputs[0]:
+        has_proxy = view.of_agent is None
+        view = view.of_agent or view
+        view = view._replace(frontends=()) if view.egress else View(view.node, problem=view.problem)
+        if (view, has_proxy) == (self._inputs[0], self._inputs[2]):
             return
-        self._inputs = view, plan_families(view)
+        self._inputs = view, plan_families(view), has_proxy
         self._worker.wake()
 
     def tick(self) -> None:
@@ -97,9 +100,9 @@ class EgressPart:
 
         A new pod appears in them at once, which asks the operator for a block of source ports.
         """
-        view, plans = self._inputs
+        view, plans, has_proxy = self._inputs
         reports = []
-        for entry in view.egress:
+        for entry in view.egress if has_proxy else ():
             family = Family.of(entry.address)
             if family in plans and (one := report(entry, plans[family], self._tables[family].seen)):
                 reports.append(one)
@@ -127,7 +130,7 @@ class EgressPart:
 
     def _step(self) -> float | None:
         """Reconcile the IPv4 and IPv6 tables, and return the delay until the next step, or None."""
-        view, plans = self._inputs
+        view, plans, has_proxy = self._inputs
         if view.problem:
             return None
         problems = []
@@ -139,10 +142,13 @@ class EgressPart:
         ):
             table = self._tables[family]
             try:
-                if family in plans:
+                if family not in plans:
+                    table.remove()
+                elif has_proxy:
                     waits_s.append(table.reconcile(plans[family], view.subnets, peers))
                 else:
-                    table.remove()
+                    table.only_guard(plans[family], view.subnets)
+                    waits_s.append(TICK_S)
             except Exception as error:  # noqa: BLE001 - the next step tries again
                 problems.append(f"egress does not work: {error}")
                 table.refuse(plans[family].translations if family in plans else [], str(error))
@@ -203,6 +209,13 @@ class _Table:
         finding = Finding(EgressReason.UNSUPPORTED, message)
         self.seen = self.seen._replace(findings={one.key: finding for one in translations})
 
+    def only_guard(self, plan: Plan, subnets: tuple[Subnet, ...]) -> None:
+        """Refuse the connections that need the address, after a wait in which a proxy may start."""
+        network = Network(self._family, plan.own, subnets)
+        guards = self._guards.step(plan, network, (), time.monotonic())
+        holds = [traffic_of(hold, plan, network) for hold in plan.holds]
+        self._write_only_guard(plan._replace(findings={}), guards, holds)
+
     def reconcile(self, plan: Plan, subnets: tuple[Subnet, ...], peers: list[bytes]) -> float:
         """Evaluate the answers to the last probes, update the rules, and send the next probes.
 
@@ -211,6 +224,7 @@ class _Table:
         network = Network(self._family, plan.own, subnets)
         self.seen = self.seen._replace(held=network.held)
         if runs_cilium():
+            self.only_guard(plan, subnets)
             raise OSError(_CILIUM)
         ways = {one.key: network.way(one, peers) for one in plan.translations}
         probed = {
@@ -239,7 +253,8 @@ class _Table:
             one.service for one in plan.translations if proofs.failed.issuperset(one.ports)
         }
         guards = self._guards.step(plan, network, decided, time.monotonic())
-        self._write(plan, active, guards, is_strict=network.is_strict)
+        holds = [traffic_of(hold, plan, network) for hold in plan.holds]
+        self._write(plan, active, guards, holds, is_strict=network.is_strict)
         # Skip the slow scan of conntrack if a block was merely added. That makes no connection
         # outdated, and a busy node should use the block without delay.
         facts = outdating_facts(plan, proofs)
@@ -289,13 +304,14 @@ class _Table:
         plan: Plan,
         active: list[rules.Active],
         guards: tuple[guard_rules.Guarded, ...],
+        holds: list[guard_rules.Traffic],
         *,
         is_strict: bool,
     ) -> None:
         """Write the table if it differs from the plan, and otherwise renew its leases."""
         rules_only = plan._replace(findings={})
         try:
-            local = rules.Local(active, self._features.copier(), is_strict, guards)
+            local = rules.Local(active, self._features.copier(), is_strict, guards, holds)
             if self._in_kernel.has((rules_only, local)):
                 for lease in (rules.LEASES[self._family], self._guard_lease):
                     lease.renew(self._netfilter, [self._family])
@@ -306,23 +322,24 @@ class _Table:
         except OSError as error:
             needed = Feature.DUP, Feature.FIB, Feature.REJECT
             message = self._features.explain(error, *needed)
+            # The kernel may lack the option to refuse packets.
+            dropping = tuple(guard._replace(is_dropped=True) for guard in guards)
             with contextlib.suppress(OSError):
-                if self._write_only_guard(rules_only, guards):
+                if self._write_only_guard(rules_only, dropping, holds):
                     message += "; until then, it drops the connections of its pods"
             raise OSError(message) from error
 
-    def _write_only_guard(self, plan: Plan, guards: tuple[guard_rules.Guarded, ...]) -> bool:
-        """Write the guard alone unless an earlier translation still works, and return whether so.
-
-        It drops the packets, because the kernel may lack the option to refuse them.
-        """
+    def _write_only_guard(
+        self, plan: Plan, guards: tuple[guard_rules.Guarded, ...], holds: list[guard_rules.Traffic]
+    ) -> bool:
+        """Write the guard alone unless an earlier translation still works. Returns whether so."""
         if read_elements(self._netfilter, self._table, rules.LEASES[self._family].name):
             return False
-        guards = tuple(guard._replace(is_dropped=True) for guard in guards)
-        if self._guard_only.has((plan, guards)):
+        content = plan, guards, holds
+        if self._guard_only.has(content):
             self._guard_lease.renew(self._netfilter, [self._family])
         else:
-            self._guard_only.write((plan, guards), rules.build_guard(self._family, plan, guards))
+            self._guard_only.write(content, rules.build_guard(self._family, *content))
         return True
 
     def _inherit_pods(self) -> None:

@@ -4,9 +4,8 @@ That state says which local pods get which source address and ports, which pods 
 without it, and to which node the replies for each port are forwarded. This module also builds the
 node's egress reports.
 
-The pods are those in the EndpointSlices that Kubernetes derives from the Service's selector, ready
-or not. The traffic policy makes no difference. While the API server is down, each node keeps its
-last list.
+The pods are those that the Service's selector matches, ready or not. The traffic policy makes no
+difference. While the API server is down, each node keeps its last list.
 
 Egress leaves a connection alone if it:
 
@@ -143,6 +142,10 @@ class Plan(NamedTuple):
     findings: dict[Egress, Finding]
     """Why some local pods of a Service are not among the ``translations``."""
     guards: list[Guard]
+    holds: tuple[Guard, ...] = ()
+    """The Services of which a pod is starting. These guards name no pod."""
+    known: frozenset[bytes] = frozenset()
+    """The addresses of all local pods, if there are ``holds``."""
 
 
 class Observations(NamedTuple):
@@ -165,15 +168,22 @@ def plan_families(view: View) -> dict[Family, Plan]:
     }
     for entry in view.egress:
         plan = plans[Family.of(entry.address)]
-        is_family_used = plan.own or any("/" in text for text in plan.inside)
-        if entry.has_address or entry.pods or not is_family_used:
+        if entry.has_address or entry.pods or not _is_family_used(plan):
             continue
         others = (guard for other in plans.values() if other is not plan for guard in other.guards)
         pods = frozenset(pod for one in others if one.service == entry.service for pod in one.pods)
         if pods:
             plan.guards.append(_guard(view, entry, frozenset())._replace(other_pods=pods))
     with_address = {Family.of(entry.address) for entry in view.egress if entry.has_address}
-    return {family: plan for family, plan in plans.items() if plan.guards or family in with_address}
+    return {
+        family: plan
+        for family, plan in plans.items()
+        if plan.guards or plan.holds or family in with_address
+    }
+
+
+def _is_family_used(plan: Plan) -> bool:
+    return bool(plan.own) or any("/" in text for text in plan.inside)
 
 
 def _guard(view: View, entry: Egress, pods: frozenset[bytes]) -> Guard:
@@ -202,7 +212,14 @@ def plan_egress(view: View, family: Family) -> Plan:
                 plan.guards.append(_guard(view, entry, pods))
             if entry.has_address:
                 _plan_translation(plan, entry, view.node, pods)
-    return plan
+    starting = [one for one in entries if one.is_starting and one.destinations]
+    if not (starting and _is_family_used(plan)):
+        return plan
+    known = (pod for pod in (*view.known_pods, *claims) if Family.of(pod) == family)
+    return plan._replace(
+        holds=tuple(_guard(view, entry, frozenset()) for entry in starting),
+        known=frozenset(map(packed, known)),
+    )
 
 
 def own_addresses(view: View, local: Iterable[bytes]) -> list[str]:
@@ -324,4 +341,8 @@ def _finding(entry: Egress, plan: Plan, seen: Observations) -> Finding:
             "their connections"
         )
         return Finding(EgressReason.NO_FREE_PORTS, message)
-    return seen.findings.get(key, Finding(EgressReason.PENDING, "waiting for its first probe"))
+    finding = seen.findings.get(key, Finding(EgressReason.PENDING, "waiting for its first probe"))
+    if entry.problem and finding.reason is EgressReason.TRANSLATED:
+        message = f"the first connections of a new pod have the node's address: {entry.problem}"
+        return Finding(EgressReason.UNSUPPORTED, message)
+    return finding

@@ -9,12 +9,12 @@ Three base chains do the work:
 - ``received`` forwards each reply to the node that owns its port, by sending a copy and dropping
   the original. It skips the connections that conntrack knows here, SYNs, and the ports of Services.
   So the address's own clients notice nothing, and the other parts of the detour never move a reply.
-- ``asked`` lets a new pod find out when egress works for it. Once the pod is translated for all
+- ``asked`` lets a pod find out whether egress works for it. Once the pod is translated for all
   destinations, its packets for the echo port at the dummy address ``FOREIGN`` are reflected, so the
   pod's socket connects to itself.
 
 The other chains send probes, reflect them, and record their answers (``probes.py``), or
-refuse what is not translated (``guard_rules.py``).
+refuse what is not translated (``guard_rules.py``, ``hold_rules.py``).
 """
 
 import socket
@@ -27,7 +27,7 @@ from carp_common.family import Family
 from carp_common.kernel import ip_rules as ip
 from carp_common.kernel import nft_encoding as nft
 from carp_common.kernel import priorities, segments, ttls
-from carp_detour.egress import guard_rules
+from carp_detour.egress import guard_rules, hold_rules
 from carp_detour.egress.plan import Plan, Ports, Translation
 from carp_detour.egress.ports import Share
 from carp_detour.egress.probes import Answer
@@ -91,6 +91,7 @@ class Local(NamedTuple):
     is_strict: bool
     """Whether the device with the InternalIP has a strict ``rp_filter``."""
     guards: Sequence[guard_rules.Guarded] = ()
+    holds: Sequence[guard_rules.Traffic] = ()
 
 
 def build(family: Family, plan: Plan, local: Local) -> list[bytes]:
@@ -112,6 +113,7 @@ def build(family: Family, plan: Plan, local: Local) -> list[bytes]:
         *_set(table, PODS, version.address, pods),
         *_set(table, "addresses", version.address, addresses),
         *guard_rules.build(table, version, plan, local.guards),
+        *hold_rules.build(table, version, local.holds, plan.known),
         *_translate(table, version, local.active),
         *_send_probes(table, version),
         *_record_answers(table, version, is_strict=local.is_strict),
@@ -123,11 +125,21 @@ def build(family: Family, plan: Plan, local: Local) -> list[bytes]:
     ]
 
 
-def build_guard(family: Family, plan: Plan, guards: Sequence[guard_rules.Guarded]) -> list[bytes]:
-    """Return the messages that write only the guard, for a kernel that refuses the other rules."""
+def build_guard(
+    family: Family,
+    plan: Plan,
+    guards: Sequence[guard_rules.Guarded],
+    holds: Sequence[guard_rules.Traffic],
+) -> list[bytes]:
+    """Return the messages that write only the guard, for a node that cannot translate."""
     table = TABLES[family]
-    rules = guard_rules.build(table, ip.VERSIONS[family], plan, guards)
-    return [*table.remove(), table.create(), *rules]
+    version = ip.VERSIONS[family]
+    return [
+        *table.remove(),
+        table.create(),
+        *guard_rules.build(table, version, plan, guards),
+        *hold_rules.build(table, version, holds, plan.known),
+    ]
 
 
 def _set(table: nft.Table, name: str, key: nft.Type, keys: Iterable[bytes]) -> Iterator[bytes]:

@@ -1,11 +1,8 @@
 """Egress in a real cluster. Each node has a pod of the Service "web" and one of the app "other"."""
 
 import contextlib
-import copy
 import socket
 import time
-
-import yaml
 
 from lab.clusters.image import BUSYBOX, PAUSE, busybox_image
 from lab.clusters.node import CTR, GATEWAY
@@ -150,15 +147,13 @@ def watching(groups):
 
 
 def waiting_containers():
-    """The init container of the guide, and the same for IPv6."""
-    _, deployment = yaml.safe_load_all(code_blocks(GUIDE, "Switch it on")[0])
-    (ipv4,) = deployment["spec"]["template"]["spec"]["initContainers"]
-    ipv6 = copy.deepcopy(ipv4) | {"name": "wait-for-ipv6"}
-    ipv6["command"][-1] = ipv6["command"][-1].replace("192.0.0.8", "100::1")
-    return [ipv4, ipv6]
+    """Init containers with the guide's command that waits for egress, in both families."""
+    (ipv4,) = code_blocks(GUIDE, "When a node cannot know the pod")
+    commands = {"wait-for-ipv4": ipv4, "wait-for-ipv6": ipv4.replace("192.0.0.8", "100::1")}
+    return [{"name": name, "image": BUSYBOX, "command": ["sh", "-c", text]} for name, text in commands.items()]
 
 
-def start_visitor(cluster, name, node, app="job", init_containers=(), script=""):
+def start_visitor(cluster, name, node, app="job", init_containers=(), script="", **fields):
     """Create a pod that sends its name to both SERVERS from its first moment, about ten times a second.
 
     A ``script`` replaces that.
@@ -171,7 +166,7 @@ def start_visitor(cluster, name, node, app="job", init_containers=(), script="")
         "initContainers": init_containers,
         "containers": [container],
         "terminationGracePeriodSeconds": 1,
-    }
+    } | fields
     metadata = {"name": name, "labels": {"app": app, "role": "visitor"}}
     cluster.api.create({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
 

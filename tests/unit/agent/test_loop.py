@@ -131,7 +131,12 @@ def pod(make):
 
 def test_each_option_reaches_the_parts_that_need_it(make, tmp_path):
     pod = make(
-        detour_folder="detour", detour_cluster_ips=True, detour_always_probe=True, daemon_set="d/s", kube_proxy_port=7
+        detour_folder="detour",
+        detour_cluster_ips=True,
+        detour_always_probe=True,
+        detour_watch_pods=True,
+        daemon_set="d/s",
+        kube_proxy_port=7,
     )
     log, view, connection = pod.log, pod.ViewFile.return_value, pod.ApiConnection.return_value
     connect, folder = pod.ViewFile.call_args.args[2], {"sidecar_folder": str(tmp_path)}
@@ -142,6 +147,7 @@ def test_each_option_reaches_the_parts_that_need_it(make, tmp_path):
         log,
         cluster_ips=True,
         always_probe=True,
+        watches_pods=True,
         on_change=ANY,
         on_local_pods=pod.PodHints.return_value.follow,
         server="server",

@@ -1,7 +1,7 @@
 """What the agent watches, and what it writes into the view. ``test_view_file.py`` has the threads and their faults."""
 
 from ipaddress import ip_network
-from unittest.mock import Mock, call
+from unittest.mock import Mock, call, patch
 
 import pytest
 
@@ -82,7 +82,8 @@ class Site(dict):
 
     def view(self):
         """Let the writer run one round, and read the file as the detour does."""
-        self.writer._run_writer(Mock(is_set=Mock(side_effect=[False, True])))
+        with patch.object(self.writer._urgent, "wait", return_value=True):
+            self.writer._run_writer(Mock(is_set=Mock(side_effect=[False, True])))
         path = self._folder / VIEW_FILE
         return decode_untrusted(path.read_bytes()) if path.exists() else None
 

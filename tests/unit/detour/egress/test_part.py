@@ -361,8 +361,29 @@ def test_without_a_word_of_the_agent_the_rules_stay_for_ten_minutes(node, monkey
 
 def test_a_node_whose_proxy_has_become_unsupported_still_follows_the_end_of_egress(node):
     node.show(WEB)
-    node.show(problem="kube-proxy uses IPVS", ends_egress=True)
+    node.show(problem="kube-proxy uses IPVS", of_agent=VIEW._replace(egress=(WEB,)))
+    assert node.translated == {POD}
+    node.show(problem="kube-proxy uses IPVS", of_agent=VIEW)
     assert node.table is None
+
+
+def test_a_node_whose_proxy_is_unsupported_gets_the_guard_alone(node):
+    node.show(problem="kube-proxy uses IPVS", of_agent=VIEW._replace(egress=(WEB,)), seconds=11)
+    assert node.table.chains["refuse"]
+    assert (node.packets, "sent" in node.table.chains) == ([], False)
+
+
+def test_a_slow_start_does_not_use_up_the_time_that_connections_wait_for_ports(node):
+    node.show(WEB._replace(pods=(), blocks=(), is_starting=True), seconds=15)
+    assert node.table.chains["hold"]
+    node.show(WEB._replace(blocks=()))
+    assert not node.table.chains["hold"] + node.table.chains["refuse"]
+
+
+def test_a_node_that_cannot_read_its_pods_translates_and_says_what_leaks(node):
+    node.show(WEB._replace(problem="the agent cannot read pods"))
+    assert (node.translated, node.report["reason"]) == ({POD}, "Unsupported")
+    assert node.report["message"].endswith("have the node's address: the agent cannot read pods")
 
 
 def test_a_kernel_without_an_option_gets_the_guard_alone_and_only_once(node):
@@ -399,11 +420,12 @@ def test_rules_that_the_kernel_refuses_are_reported_and_tried_again(node, missin
     assert (node.report["reason"], "problems" in write(node.part.status())) == ("Translated", False)
 
 
-def test_a_node_with_cilium_gets_no_rules_but_still_reports_that_it_is_master(node):
+def test_a_node_with_cilium_gets_only_the_guard_but_still_reports_that_it_is_master(node):
     node.devices.add("cilium_host")
     node.add_address(VIP)
     node.show(WEB)
-    assert (node.table, node.report["reason"], node.report["master"]) == (None, "Unsupported", True)
+    assert (node.report["reason"], node.report["master"]) == ("Unsupported", True)
+    assert (bool(node.table.chains["guarded"]), "sent" in node.table.chains) == (True, False)
     assert "Cilium" in node.report["message"]
 
 
