@@ -32,7 +32,7 @@ CHECKSUMS = "SHA256SUMS"
 NAMESPACE = "kubecarp-system"
 HEADER = f"""\
 # kubecarp {__version__}. To install or upgrade: kubectl apply -f {NAME}.yaml
-# `kubectl delete -f` removes the CRDs too, and with them every CarpGroup.
+# `kubectl delete -f` uninstalls, and keeps CarpGroups and CarpPools. A second run deletes them.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -9,6 +9,7 @@ import pytest
 
 from lab.clusters.node import files_with_keys
 from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
+from lab.clusters.removal import delete_crds
 from lab.fakes.manifests import carp_group
 from lab.hosts.namespace import wait_until
 
@@ -42,7 +43,7 @@ def test_the_pods_become_ready_without_the_secret_and_the_group_returns_with_it(
 
 def uninstall_with_crds(cluster):
     cluster.helm("uninstall", RELEASE, "--namespace", NAMESPACE, "--wait")
-    cluster.plane.run("kubectl", "delete", "crd", "--all")
+    delete_crds(cluster)
     wait_until(lambda: not cluster.api.list("v1/Pod", NAMESPACE), READY_S, "the pods are gone", 0.5)
 
 

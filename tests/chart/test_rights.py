@@ -105,6 +105,7 @@ def test_an_agent_has_exactly_the_listed_permissions(installation: Installation)
         kind: {"list", "watch"} for kind in (("", "nodes"), ("", "services"), ("discovery.k8s.io", "endpointslices"))
     }
     everywhere["kubecarp.io", "carpgroups"] = {"list", "watch"}
+    everywhere["", "pods"] = {"list", "watch"}
     everywhere["apps", "daemonsets/kubecarp-agent"] = {"get"}
     assert own_rights(installation, "kubecarp-agent", "default") == everywhere
     assert own_rights(installation, "kubecarp-agent") == everywhere, "and no key in a Secret"

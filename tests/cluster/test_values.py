@@ -5,10 +5,11 @@ import json
 import pytest
 
 from lab.clusters.real_cluster import NAMESPACE, READY_S, RELEASE, VIP, RealCluster
+from lab.clusters.removal import delete_crds
 from lab.clusters.survival import kubectl_carp
-from lab.hosts.namespace import LabError, wait_until
+from lab.hosts.namespace import wait_until
 from lab.kube.groups import GROUP
-from lab.kube.services import POOL, SERVICE, assigned
+from lab.kube.services import POOL, SERVICE, assigned, service
 from lab.released import unpack
 from lab.traffic.web_server import ask, wait_web_servers, web_server, web_service
 
@@ -19,19 +20,29 @@ pytestmark = [
 
 RUNNING = "app.kubernetes.io/component in (agent,operator)"
 ADDRESS, OTHER_ADDRESS = "10.77.0.101", "10.77.0.102"
+ADDED = "10.77.0.170-10.77.0.179"
+SHARED = {"kubecarp.io/share": "web"}
 
 
 def remove_kubecarp(cluster: RealCluster) -> None:
     cluster.helm("uninstall", RELEASE, "--namespace", NAMESPACE, "--ignore-not-found", "--wait")
-    crds = [f"{plural}.kubecarp.io" for plural in ("carpgroups", "carppools", "carpnodes")]
-    cluster.plane.run("kubectl", "delete", "crd", "--ignore-not-found", *crds, timeout_s=READY_S)
+    delete_crds(cluster)
     wait_until(lambda: not cluster.api.list("v1/Pod", NAMESPACE, labelSelector=RUNNING), READY_S, "its pods are gone")
+
+
+def add_range(cluster):
+    patch = json.dumps([{"op": "add", "path": "/spec/addresses/-", "value": ADDED}])
+    cluster.plane.run("kubectl", "patch", "carppool", "lan", "--type=json", "--patch", patch)
+
+
+def wait_addresses(cluster, *addresses):
+    cluster.api.wait(POOL, "lan", lambda one: one["spec"]["addresses"] == list(addresses), f"has {addresses}")
 
 
 @pytest.fixture
 def empty(cluster):
     remove_kubecarp(cluster)
-    cluster.apply(web_server(), web_service("web"))
+    cluster.apply(web_server(), web_service("web", annotations=SHARED))
     wait_web_servers(cluster)
     yield cluster
     cluster.api.delete(SERVICE, "web", "default")
@@ -48,19 +59,22 @@ def test_a_pool_in_the_values_gives_a_service_its_address(empty, program):
 
     chart = str(empty.release.chart)
     entries = f"--set=pools.lan.addresses={{{ADDRESS}}}", f"--set-json=groups.intranet.addresses={json.dumps([VIP])}"
-    helm("install", RELEASE, chart, "--create-namespace", "--wait", *entries)
+    # Helm waits until a Service of the release has its address.
+    own_service = f"--set-json=extraObjects={json.dumps([service('own', annotations=SHARED, ports=[{'port': 81}])])}"
+    helm("install", RELEASE, chart, "--create-namespace", "--wait", *entries, own_service)
     uid = empty.api.get(POOL, "lan")["metadata"]["uid"]
     assert assigned(empty.api) == [ADDRESS]
     wait_until(lambda: ask(empty, ADDRESS) in empty.nodes, READY_S, "the Service answers", 0.2)
     empty.wait_ready("intranet", address=VIP)
-    assert not empty.api.find("rbac.authorization.k8s.io/v1/ClusterRoleBinding", f"kubecarp-apply.{NAMESPACE}")
 
+    add_range(empty)
     helm("upgrade", RELEASE, chart, "--reset-then-reuse-values", f"--set=pools.lan.addresses={{{OTHER_ADDRESS}}}")
-    assert empty.api.get(POOL, "lan")["spec"]["addresses"] == [OTHER_ADDRESS]
+    wait_addresses(empty, ADDED, OTHER_ADDRESS)
     helm("rollback", RELEASE)
+    wait_addresses(empty, ADDED, ADDRESS)
     helm("uninstall", RELEASE)
     pool = empty.api.get(POOL, "lan")
-    assert (pool["metadata"]["uid"], pool["spec"]["addresses"]) == (uid, [ADDRESS])
+    assert (pool["metadata"]["uid"], pool["spec"]["addresses"]) == (uid, [ADDED, ADDRESS])
     assert empty.api.find(GROUP, "intranet")
 
 
@@ -74,12 +88,12 @@ def test_an_upgrade_from_the_chart_without_these_values_and_a_renumbering(empty,
     upgrade(ADDRESS)
     assert assigned(empty.api) == [ADDRESS]
 
-    with pytest.raises(LabError, match="post-upgrade hooks failed"):
-        upgrade("fd77:::1")
-    log = empty.plane.run("kubectl", "logs", "-n", NAMESPACE, "-l", "app.kubernetes.io/component=apply")
-    assert "CarpPool lan of the Helm values cannot be applied" in log
+    upgrade("fd77:::1")
+    refusal = "the Helm values of CarpPool lan are not applied"
+    wait_until(lambda: refusal in kubectl_carp(empty, "status"), READY_S, "the status says why", 1)
 
     upgrade(OTHER_ADDRESS)
+    wait_until(lambda: refusal not in kubectl_carp(empty, "status"), READY_S, "the values are applied", 1)
     assert "1 Service is outside its pool" in kubectl_carp(empty, "status")
     assert "1 Service is outside the pool" in kubectl_carp(empty, "describe", "lan")
     result = f"default/web: {OTHER_ADDRESS} (was {ADDRESS})"
@@ -101,4 +115,5 @@ def test_one_kubectl_apply_of_the_rendered_chart_creates_the_pool(empty):
         empty.wait_agents()
         assert assigned(empty.api) == [ADDRESS]
     finally:
-        empty.plane.run("kubectl", "delete", "--ignore-not-found", "-f", "-", stdin=manifest, timeout_s=READY_S)
+        empty.plane.run("kubectl", "delete", "-f", "-", stdin=manifest, timeout_s=READY_S, check=False)
+    assert empty.api.find(POOL, "lan")
