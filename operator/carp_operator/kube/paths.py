@@ -29,6 +29,11 @@ def _apps(namespace: str) -> str:
     return f"/apis/apps/v1/namespaces/{namespace}" if namespace else "/apis/apps/v1"
 
 
+def virtual_machines(namespace: str) -> str:
+    """KubeVirt's VirtualMachines in a namespace."""
+    return f"/apis/kubevirt.io/v1/namespaces/{namespace}/virtualmachines"
+
+
 def host_endpoints() -> str:
     """Calico's HostEndpoints."""
     return "/apis/crd.projectcalico.org/v1/hostendpoints"

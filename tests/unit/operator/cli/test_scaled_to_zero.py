@@ -12,6 +12,7 @@ from unit.operator.fake_cluster import run
 
 WEB = {"app": "web"}
 DEPLOYMENTS, STATEFUL_SETS, PODS = paths.deployments("default"), paths.stateful_sets("default"), paths.pods("default")
+MACHINES = paths.virtual_machines("default")
 
 
 def workload(replicas, labels=WEB):
@@ -42,7 +43,9 @@ def cluster_with(request, monkeypatch):
             api,
             "list",
             lambda path, *more, **named: (
-                (lists.get(path, []), 1) if path in {DEPLOYMENTS, STATEFUL_SETS, PODS} else others(path, *more, **named)
+                (lists.get(path, []), 1)
+                if path in {DEPLOYMENTS, STATEFUL_SETS, PODS, MACHINES}
+                else others(path, *more, **named)
             ),
         )
         return api
@@ -55,6 +58,7 @@ def cluster_with(request, monkeypatch):
     [
         {DEPLOYMENTS: [workload(0), workload(2, {"app": "other"})]},
         {STATEFUL_SETS: [workload(0)]},
+        {MACHINES: [machine("Stopped", runStrategy="Halted")]},
         {DEPLOYMENTS: [workload(0)], PODS: [{"metadata": {"deletionTimestamp": "2030-01-01T00:00:00Z"}}]},
     ],
 )
