@@ -12,7 +12,9 @@ from lab.fakes.endpoint_slices import endpoint, selected_slice
 from lab.hosts.namespace import wait_until
 from lab.hosts.sidecar import ENVIRONMENT, VIP4
 from lab.kube.cluster import Cluster
-from lab.kube.services import SERVICE, carp_pool, service
+from lab.kube.objects import pod
+from lab.kube.operator_process import NAMESPACE
+from lab.kube.services import SERVICE, assigned, carp_pool, service
 
 pytestmark = pytest.mark.needs("netns", "nft", "kubernetes", "helm4")
 
@@ -23,7 +25,7 @@ def cluster(control_plane, lab):
         for name, member in cluster.members.items():
             lab[name].namespace.run("nft", "add table ip kube-proxy")
             member.kill_agent()
-            member.start_agent("--detour-folder", "/var/lib/kubecarp/agent")
+            member.start_agent("--detour-folder", "/var/lib/kubecarp/agent", "--detour-watch-pods")
             command = [sys.executable, "-m", "carp_detour", "run", f"--folder={member.sidecar.agent_folder}"]
             lab[name].namespace.start(command, lab.directory / f"detour-{name}.log", ENVIRONMENT)
         yield cluster
@@ -31,6 +33,30 @@ def cluster(control_plane, lab):
 
 def conditions(body):
     return {one["type"]: one["message"] for one in body["status"].get("conditions", ())}
+
+
+def test_the_agents_watch_their_own_pods_and_only_while_a_service_has_egress(cluster, control_plane, api, lab):
+    def watches(stage):
+        requests = control_plane.requests_of("kubecarp-agent", NAMESPACE)
+        return [one["requestURI"] for one in requests if "/pods?" in one["requestURI"] and one["stage"] == stage]
+
+    def is_holding(name):
+        return "@was-held accept" in lab[name].namespace.run("nft", "list ruleset ip")
+
+    api.create(carp_pool("lan", VIP4))
+    api.create(service(selector={"app": "web"}))
+    assigned(api)
+    assert watches("ResponseComplete") == []
+    api.annotate(SERVICE, "web", {EGRESS_ANNOTATION: "true"}, "default")
+    starting = pod("web", "default", "b")
+    starting["metadata"]["labels"] = {"app": "web"}
+    api.create(starting)
+    wait_until(lambda: is_holding("b") and len(watches("ResponseStarted")) == 2, 30, "b knows of its pod", 0.1)
+    assert not is_holding("a")
+    assert all("fieldSelector=spec.nodeName%3D" in url for url in watches("ResponseStarted"))
+
+    api.annotate(SERVICE, "web", {EGRESS_ANNOTATION: None}, "default")
+    wait_until(lambda: sum("watch=" in url for url in watches("ResponseComplete")) == 2, 30, "the watches end", 0.1)
 
 
 @pytest.mark.acceptance

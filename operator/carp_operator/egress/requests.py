@@ -5,6 +5,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple
 
 from carp_common.documents.egress import EgressReason, Grant
+from carp_common.objects import k8s
 from carp_operator.api.names import (
     ADDRESSES_ANNOTATION,
     EGRESS_ANNOTATION,
@@ -46,6 +47,12 @@ def read_request(service: Service) -> Request:
     if not service.selector:
         message = "only pods that a Service selects can use its address; set spec.selector"
         return Request(error=Outcome(EgressReason.NO_SELECTOR, message))
+    if k8s.PROXY_NAME_LABEL in service.labels:
+        message = (
+            f"egress needs kube-proxy, which skips Services with the label {k8s.PROXY_NAME_LABEL}; "
+            "annotate a second Service with the same selector and without that label"
+        )
+        return Request(error=Outcome(EgressReason.INVALID_REQUEST, message))
     try:
         destinations = _destinations(service)
     except ValueError as error:

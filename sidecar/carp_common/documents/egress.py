@@ -25,8 +25,8 @@ class EgressReason(StrEnum):
     TRANSLATED = "Translated"
     """Every ready node with a pod of the Service translates it, and gets its replies."""
     INVALID_REQUEST = "InvalidRequest"
-    """An annotation is malformed, or the Service is not of type LoadBalancer. If egress was on, it
-    continues with the last valid annotations. Otherwise it stays off.
+    """An annotation is malformed. If egress was on, it continues with the last valid annotations,
+    and otherwise it stays off. Or the Service is not of type LoadBalancer, or has its own proxy.
 
     Remedy: Correct what the message names.
     """
