@@ -4,7 +4,7 @@ import contextlib
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import NamedTuple
 
-from carp_common.documents.egress import EgressReason, Grant
+from carp_common.documents.egress import MAX_DESTINATIONS, EgressReason, Grant
 from carp_common.objects import k8s
 from carp_operator.api.names import (
     ADDRESSES_ANNOTATION,
@@ -13,8 +13,6 @@ from carp_operator.api.names import (
 )
 from carp_operator.api.service import Service
 from carp_operator.egress.outcome import Outcome
-
-_MAX_DESTINATIONS = 64
 
 
 class Request(NamedTuple):
@@ -76,8 +74,8 @@ def _destinations(service: Service) -> tuple[str, ...]:
         return ()
     subject = f"the annotation {EGRESS_DESTINATIONS_ANNOTATION}"
     texts = fields.destinations.replace(",", " ").split()
-    if len(texts) > _MAX_DESTINATIONS:
-        raise ValueError(f"{subject} has {len(texts)} networks; list at most {_MAX_DESTINATIONS}")
+    if len(texts) > MAX_DESTINATIONS:
+        raise ValueError(f"{subject} has {len(texts)} networks; list at most {MAX_DESTINATIONS}")
     networks = [_network(subject, text) for text in texts]
     if not any(network.version in service.versions for network in networks):
         families = " or ".join(f"IPv{version}" for version in service.versions)

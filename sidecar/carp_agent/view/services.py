@@ -25,7 +25,14 @@ from carp_common.documents.detour_view import (
     SkipReason,
     Spread,
 )
-from carp_common.documents.egress import GRANT_CONDITION, Grant
+from carp_common.documents.egress import (
+    EGRESS_ANNOTATION,
+    EGRESS_CONDITION,
+    EGRESS_DESTINATIONS_ANNOTATION,
+    GRANT_CONDITION,
+    MAX_DESTINATIONS,
+    Grant,
+)
 from carp_common.documents.schema import read
 from carp_common.family import Family
 from carp_common.objects import k8s
@@ -72,7 +79,7 @@ class Service(NamedTuple):
     assigned: tuple[tuple[bytes, str], ...] = ()
     """The addresses that kubecarp has assigned to the Service, each packed and as text."""
     grant: Grant | None = None
-    """What the operator has accepted, if the Service has egress."""
+    """What the operator has accepted or is expected to, if the Service has egress."""
     created: str = ""
     has_selector: bool = True
     has_own_proxy: bool = False
@@ -174,6 +181,7 @@ def read_service_untrusted(body: Any) -> Service:
     families = {Family.of(address.packed) for address in cluster_ips}
     proxied = tuple(address for address in addresses if Family.of(address.packed) in families)
     grant = Grant.decode_untrusted(status.condition(GRANT_CONDITION).message)
+    grant = grant or _expected_grant(service)
     return Service(
         proxied,
         _ports_untrusted(spec.ports),
@@ -186,6 +194,24 @@ def read_service_untrusted(body: Any) -> Service:
         health_port=spec.health_check_node_port,
         egress_selector=frozenset(spec.selector.items()) if grant else None,
     )
+
+
+def _expected_grant(service: k8s.Service) -> Grant | None:
+    """Return a grant without ports if the Service asks for egress, and has no answer yet.
+
+    Its pods are often created in the same moment, and must not leave before the operator answers.
+    """
+    annotations, status = service.metadata.annotations, service.status
+    is_asking = annotations.get(EGRESS_ANNOTATION) == "true" and service.spec.selector
+    if not is_asking or service.spec.type != "LoadBalancer" or status.condition(EGRESS_CONDITION):
+        return None
+    if status.load_balancer.ingress and not status.condition(_ASSIGNED_CONDITION):
+        return None  # Another load balancer serves it, so the operator will not answer.
+    texts = annotations.get(EGRESS_DESTINATIONS_ANNOTATION, "").replace(",", " ").split()
+    try:
+        return Grant(tuple(str(ip_network(text)) for text in texts[:MAX_DESTINATIONS]))
+    except ValueError:
+        return None
 
 
 def _balancer_addresses_untrusted(status: k8s.ServiceStatus) -> list[IPv4Address | IPv6Address]:

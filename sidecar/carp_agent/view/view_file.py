@@ -76,6 +76,8 @@ _RESET_AFTER_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "kubecarp.io/rese
 _USER_GROUPS = "/apis/kubecarp.io/v1alpha1/carpgroups", "!kubecarp.io/pool"
 _PAUSE_S = 0.5
 """The minimum time between two writes of the file. kube-proxy waits 1 s between its updates."""
+_LIST_PAUSE_S = 0.05
+"""The pause while the first lists are loading. A pod with egress may be starting meanwhile."""
 _REST_FACTOR = 50
 """The hints that do not wait for that pause may take a fiftieth of a core."""
 
@@ -306,7 +308,7 @@ class ViewFile:
                 self._follow_own_proxies()
             self._report(problem)
             # The pause gathers a burst of changes into one version of the file.
-            pause_ends_at = time.monotonic() + _PAUSE_S
+            pause_ends_at = time.monotonic() + (_LIST_PAUSE_S if lines is None else _PAUSE_S)
             if self._send_hints(is_listed=lines is not None):
                 self._follow_local_pods(pause_ends_at)
             if not self._urgent.wait(pause_ends_at - time.monotonic()):

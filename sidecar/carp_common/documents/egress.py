@@ -13,6 +13,10 @@ import msgspec
 
 from carp_common.documents.schema import PARSE_ERRORS, Document
 
+EGRESS_ANNOTATION = "kubecarp.io/egress"
+EGRESS_DESTINATIONS_ANNOTATION = "kubecarp.io/egress-destinations"
+MAX_DESTINATIONS = 64
+EGRESS_CONDITION = "kubecarp.io/Egress"
 GRANT_CONDITION = "kubecarp.io/EgressAccepted"
 """The condition of a Service whose message is its ``Grant``."""
 NO_ADDRESS = "0.0.0.0", "::"

@@ -4,7 +4,7 @@ import pytest
 
 from carp_agent.view.egress import egress_entries
 from carp_agent.view.egress_pods import EgressPods, read_pod_untrusted, select_pods
-from carp_agent.view.services import Service
+from carp_agent.view.services import Service, read_service_untrusted
 from carp_common.documents.egress import Grant
 
 SELECTORS = {"default/job": frozenset({("app", "job")})}
@@ -57,3 +57,28 @@ def test_a_pod_is_guarded_in_both_families_before_an_endpoint_slice_lists_it(bod
     services = {"default/job": Service((), (), False, ((bytes([10, 0, 0, 9]), "10.0.0.9"),), Grant())}
     entries = egress_entries(services, [], selected(body))
     assert [(one.address, one.pods, one.is_starting) for one in entries] == expected
+
+
+OURS, ANSWERED = {"type": "kubecarp.io/AddressAssigned"}, {"type": "kubecarp.io/Egress"}
+WITH_ADDRESS = {"loadBalancer": {"ingress": [{"ip": "10.0.0.9"}]}}
+
+
+@pytest.mark.parametrize(
+    "annotations, status, expected",
+    [
+        ({}, {}, Grant()),
+        ({}, WITH_ADDRESS | {"conditions": [OURS]}, Grant()),
+        ({"kubecarp.io/egress-destinations": "10.9.0.0/16, 10.8.0.1"}, {}, Grant(("10.9.0.0/16", "10.8.0.1/32"))),
+        ({"kubecarp.io/egress-destinations": "partner"}, {}, None),
+        ({"kubecarp.io/egress": "false"}, {}, None),
+        ({}, WITH_ADDRESS, None),
+        ({}, {"conditions": [OURS, ANSWERED]}, None),
+    ],
+)
+def test_pods_are_guarded_until_the_operator_has_answered_their_service(annotations, status, expected):
+    body = {
+        "metadata": {"annotations": {"kubecarp.io/egress": "true"} | annotations},
+        "spec": {"type": "LoadBalancer", "clusterIPs": ["10.96.0.9"], "selector": {"app": "job"}},
+        "status": status,
+    }
+    assert read_service_untrusted(body).grant == expected
