@@ -52,6 +52,8 @@ def cluster(shared_cluster):
     wait_web_servers(shared_cluster)
     yield shared_cluster
     shared_cluster.api.delete(SERVICE, "mail", "default", missing_ok=True)
+    if not shared_cluster.helm("list", "-q", "-n", NAMESPACE):
+        WithTemplate(shared_cluster, "").remove()
     shared_cluster.helm("uninstall", RELEASE, "--namespace", NAMESPACE, "--ignore-not-found", "--wait")
     delete_crds(shared_cluster)
     wait_until(lambda: not shared_cluster.holders(IN_ADDED), READY_S, "the addresses are gone", 0.3)
@@ -132,6 +134,8 @@ def wait_later_range(cluster, is_there=True):
 def test_nothing_that_the_user_has_set_is_lost(cluster, tool, name):
     user = tool(cluster, name)
     user.change(*POOL_OPTION, *GROUP_OPTION)
+    cluster.plane.run("kubectl", "wait", "--for=create", "carppool/lan")
+    cluster.plane.run("kubectl", "wait", "--for=create", "carpgroup/ingress")
     assert len(EDITS) >= 5
     assert len(SETTINGS) >= 2
     for command in EDITS:
@@ -144,7 +148,7 @@ def test_nothing_that_the_user_has_set_is_lost(cluster, tool, name):
     assert specs(cluster) == edited
     user.change(*LATER_OPTION)
     wait_later_range(cluster)
-    assert specs(cluster) == (edited[0] | {"addresses": [*edited[0]["addresses"], LATER]}, edited[1])
+    assert specs(cluster) == (edited[0] | {"addresses": [RANGE, LATER, *edited[0]["addresses"][1:]]}, edited[1])
     user.roll_back()
     wait_later_range(cluster, is_there=False)
     serve_from_added_range(cluster)

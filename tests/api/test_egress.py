@@ -47,6 +47,9 @@ def test_the_agents_watch_their_own_pods_and_only_while_a_service_has_egress(clu
     api.create(service(selector={"app": "web"}))
     assigned(api)
     assert watches("ResponseComplete") == []
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    volume = {"name": "scratch", "ephemeral": {"volumeClaimTemplate": {"metadata": {}, "spec": claim}}}
+    api.create(pod("with-a-template", "default", "b", volumes=[volume]))
     api.annotate(SERVICE, "web", {EGRESS_ANNOTATION: "true"}, "default")
     starting = pod("web", "default", "b")
     starting["metadata"]["labels"] = {"app": "web"}

@@ -420,3 +420,16 @@ def test_the_kubectl_that_names_itself_comes_before_that_of_the_path(site):
     (site.home / "other/kubectl").symlink_to(shutil.which("false"))
     site.environment |= {"PATH": site.home / "other", "KUBECTL_PATH": find("kubectl")}
     assert site.run(PLUGIN, "--kubeconfig=staging", *WRITE).returncode == 0
+
+
+def test_a_program_that_is_kubectl_only_under_that_name_is_not_called_by_its_own(site):
+    (site.home / "other/k3s").symlink_to(shutil.which("false"))
+    site.environment["KUBECTL_PATH"] = site.home / "other/k3s"
+    assert site.run(PLUGIN, "--kubeconfig=staging", *WRITE).returncode == 0
+
+
+def test_the_log_of_a_credential_plugin_is_shown(site):
+    line = "E0110 08:00:00.000000    1234 login.go:42] your session has expired"
+    site.write("staging", STAGING, ".kube/config", user=login(f"echo '{line}' >&2; exit 1"))
+    errors = site.run(PLUGIN, "status").stderr
+    assert (line in errors, errors.count(".go:")) == (True, errors.count(line))

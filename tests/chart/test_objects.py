@@ -144,11 +144,11 @@ def test_the_values_change_what_they_list_and_keep_the_edits(installation, opera
     difference = "spec.priority is 5 after an edit, but 1 in the Helm values"
     wait_event(api, "ValuesDiffer", difference)
     assert f"CarpPool lan: {difference}" in upgrade(helm, values=lan(addresses=[OTHER_RANGE], priority=1) | intranet)
-    after = wait_spec(api, POOL, "lan", addresses=[ADDED, OTHER_RANGE], autoAssign=True, priority=5)
+    after = wait_spec(api, POOL, "lan", addresses=[OTHER_RANGE, ADDED], autoAssign=True, priority=5)
     assert (after["metadata"]["uid"], after["spec"]["group"]["resetAfter"]) == (before["metadata"]["uid"], "30s")
 
     helm.run("rollback", RELEASE, "--namespace", NAMESPACE)
-    after = wait_spec(api, POOL, "lan", addresses=[ADDED, RANGE], autoAssign=False, priority=5)
+    after = wait_spec(api, POOL, "lan", addresses=[RANGE, ADDED], autoAssign=False, priority=5)
     notes = upgrade(helm, "--reset-values")
     assert "kubectl delete carpgroup intranet\n  kubectl delete carppool lan" in notes
     helm.run("uninstall", RELEASE, "--namespace", NAMESPACE)

@@ -69,12 +69,12 @@ def test_a_pool_in_the_values_gives_a_service_its_address(empty, program):
 
     add_range(empty)
     helm("upgrade", RELEASE, chart, "--reset-then-reuse-values", f"--set=pools.lan.addresses={{{OTHER_ADDRESS}}}")
-    wait_addresses(empty, ADDED, OTHER_ADDRESS)
+    wait_addresses(empty, OTHER_ADDRESS, ADDED)
     helm("rollback", RELEASE)
-    wait_addresses(empty, ADDED, ADDRESS)
+    wait_addresses(empty, ADDRESS, ADDED)
     helm("uninstall", RELEASE)
     pool = empty.api.get(POOL, "lan")
-    assert (pool["metadata"]["uid"], pool["spec"]["addresses"]) == (uid, [ADDED, ADDRESS])
+    assert (pool["metadata"]["uid"], pool["spec"]["addresses"]) == (uid, [ADDRESS, ADDED])
     assert empty.api.find(GROUP, "intranet")
 
 

@@ -64,7 +64,7 @@ def refusal_message(target: object, error: str) -> str:
     if isinstance(target, WriteTarget) and target.kind == Written.VALUES:
         return (
             f"the Helm values of {target.name or 'pools and groups'} are not applied: "
-            f"{one_line(error)}; correct the values or the operator's rights, and it tries again"
+            f"{one_line(error)}; correct the values, or an edit that contradicts them"
         )
     return (
         f"the API server refuses to write the {target}: {one_line(error)}; "

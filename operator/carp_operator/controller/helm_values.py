@@ -158,6 +158,9 @@ class HelmValues:
         update = plan_update(entry, body)
         if update.patch:
             await asyncio.to_thread(patch, update.patch, kind="json patch")
+        if update.removed:
+            note = f"it has lost {', '.join(update.removed)}, which the Helm values no longer list"
+            await self._tell(entry, body, EventReason.VALUES_APPLIED, note)
         for warning in update.warnings:
             await self._tell(entry, body, EventReason.VALUES_DIFFER, warning)
 

@@ -5,7 +5,7 @@ For each field and each entry of a list, the newest change wins:
 - If only the values have changed, the object follows them.
 - If only the object was edited, the edit stays.
 - If both have changed, the new value replaces the edit. But a value that was merely dropped takes
-  no edit with it.
+  no edit with it, and no address of an edit is ever replaced.
 
 Server-side apply cannot do this, because our lists of addresses are atomic. As sets, they would
 keep for good the entries that users had applied before that change of the CRD.
@@ -17,13 +17,21 @@ import json
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Any
 
 from carp_common.documents.json_types import Json
+from carp_operator.api.rules import ACTION_FIELDS
 
 _KEYS = "name", "node", "key", "operator"
 """The fields that identify an entry of a list: a check, a header, a priority or an expression."""
+_ALTERNATIVES = frozenset({*ACTION_FIELDS, "pattern"})
+"""The fields that exclude others: the action of a check, and the pattern of an interface."""
+_ADDRESSES = "spec.addresses"
 _SHOWN = 100
+
+_Entries = dict[tuple[str, int], Any]
+"""The entries of a list, by their label and by how often that label has occurred."""
 
 
 @dataclass(slots=True)
@@ -34,25 +42,27 @@ class Merge:
     """Returns one spelling for all texts that mean the same entry of a list."""
     kept: list[str] = field(default_factory=list)
     """The edits that stay although the values say something else."""
-    replaced: list[str] = field(default_factory=list)
-    """The edits that a new value replaces."""
+    overtaken: list[str] = field(default_factory=list)
+    """What has become of the edits whose values have changed too."""
 
     def merge(self, path: str, former: Any, value: Any, actual: Any) -> Any:
         """Return what the field at ``path`` becomes."""
         if actual in (former, value):
             return value
-        if former is None and value is None:
-            return actual
         if type(former) is not type(actual) and actual is not None:
             former = None  # The record of the former values is an annotation that users can edit.
-        kinds = {type(one) for one in (value, actual) if one is not None}
-        if actual is not None and kinds == {dict}:
-            merged = self._merge_maps(path, former or {}, value or {}, actual)
-            return merged if merged or value is not None else None
-        # The words of a command make sense only together.
-        if isinstance(actual, list) and kinds == {list} and not path.endswith(".command"):
-            entries = self._merge_lists(path, former or [], value or [], actual)
-            return entries if entries or value is not None else None
+        if former is None and value is None:
+            return actual
+        if isinstance(actual, dict) and isinstance(value, dict | None):
+            merged = self._merge_maps(path, former or {}, value, actual)
+        elif isinstance(actual, list) and isinstance(value, list | None):
+            merged = self._merge_lists(path, former or [], value, actual)
+        else:
+            return self._choose(path, former, value, actual)
+        return merged if merged or value is not None else None
+
+    def _choose(self, path: str, former: Any, value: Any, actual: Any) -> Any:
+        """Return the value or the edit as a whole."""
         if value is None:
             return actual
         is_secret = ".httpHeaders" in path
@@ -60,10 +70,14 @@ class Merge:
         if value == former:
             self.kept.append(f"{path} is {old} after an edit, but {new} in the Helm values")
             return actual
-        self.replaced.append(f"{path} was {old}, and is now {new} as in the Helm values")
+        self.overtaken.append(f"{path} was {old}, and is now {new} as in the Helm values")
         return value
 
-    def _merge_maps(self, path: str, former: Json, value: Json, actual: Json) -> Json:
+    def _merge_maps(self, path: str, former: Json, value: Json | None, actual: Json) -> Any:
+        has_other_kind = value and value.keys() & _ALTERNATIVES != actual.keys() & _ALTERNATIVES
+        if has_other_kind and path.endswith((".interface", "]")):
+            return self._choose(path, former, value, actual)
+        value = value or {}
         merged = {
             key: self.merge(f"{path}.{key}", former.get(key), value.get(key), actual.get(key))
             for key in actual | value
@@ -71,29 +85,39 @@ class Merge:
         return {key: one for key, one in merged.items() if one is not None}
 
     def _merge_lists(
-        self, path: str, former: list[Any], value: list[Any], actual: list[Any]
-    ) -> list[Any]:
-        """Keep the order of the object, and append the entries that are new in the values."""
-        formers, values, actuals = map(self._by_identity, (former, value, actual))
-        merged = []
-        for key in actuals | values:
-            entries = formers.get(key), values.get(key), actuals.get(key)
-            if not isinstance(entries[2] or entries[1], dict) and key in actuals:
-                # The entries can differ only in their spelling.
-                merged.append(actuals[key] if key in values or key not in formers else None)
-            elif key not in values and entries[0] != entries[2]:
-                merged.append(actuals[key])  # Its edited fields alone would be no valid entry.
-            elif key not in actuals and entries[0] == entries[1]:
-                self.kept.append(
-                    f"{path} lacks {key[0]} after an edit, but the Helm values list it"
-                )
-            else:
-                merged.append(self.merge(f"{path}[{key[0]}]", *entries))
+        self, path: str, former: list[Any], value: list[Any] | None, actual: list[Any]
+    ) -> Any:
+        formers, values, actuals = map(self._by_identity, (former, value or [], actual))
+        added = [key for key in actuals if key not in formers and key not in values]
+        has_new = bool(values.keys() - formers.keys() - actuals.keys())
+        # Both have put something else in the place of one entry, such as another default route.
+        is_contested = added and has_new and formers.keys() - values.keys() - actuals.keys()
+        if is_contested and path == _ADDRESSES:
+            names = ", ".join(label for label, _ in added)
+            self.overtaken.append(f"{path} keeps {names} from an edit, beside the new Helm values")
+        elif path.endswith(".command") or (is_contested and not path.endswith(".healthChecks")):
+            # The words of a command make sense only together.
+            return self._choose(path, former, value, actual)
+        # The order can matter. What an edit has put before all values stays there.
+        first = actuals if value == former else takewhile(added.__contains__, actuals)
+        order = dict.fromkeys((*first, *values, *actuals) if formers else (*actuals, *values))
+        merged = (self._merge_entry(path, key, formers, values, actuals) for key in order)
         return [entry for entry in merged if entry is not None]
 
-    def _by_identity(self, entries: list[Any]) -> dict[tuple[str, int], Any]:
+    def _merge_entry(self, path: str, key: tuple[str, int], *lists: _Entries) -> Any:
+        former, value, actual = (entries.get(key) for entries in lists)
+        if actual is None and former == value:
+            self.kept.append(f"{path} lacks {key[0]} after an edit, but the Helm values list it")
+            return None
+        if actual is not None and not isinstance(actual, dict):  # Only the spelling can differ.
+            return None if value is None and former is not None else actual
+        if value is None and actual != former:
+            return actual  # Its edited fields alone would be no valid entry.
+        return self.merge(f"{path}[{key[0]}]", former, value, actual)
+
+    def _by_identity(self, entries: list[Any]) -> _Entries:
         counts = Counter[str]()
-        found: dict[tuple[str, int], Any] = {}
+        found: _Entries = {}
         for entry in entries:
             label = self.canonical(entry) if isinstance(entry, str) else _label(entry)
             counts[label] += 1

@@ -1,6 +1,7 @@
 """Decides what one entry of the Helm values changes in its CarpPool or CarpGroup."""
 
 import json
+from collections.abc import Sequence
 from typing import Any, Literal, NamedTuple
 
 import msgspec
@@ -54,6 +55,8 @@ class Update(NamedTuple):
     patch: list[Json]
     """A JSON patch that fails if the object has changed meanwhile. It is empty if all is well."""
     warnings: list[str]
+    removed: Sequence[str] = ()
+    """The addresses that the patch removes."""
 
 
 def new_object(entry: Entry) -> Json:
@@ -86,8 +89,8 @@ def plan_update(entry: Entry, body: Json) -> Update:
     annotations = merge.merge(
         "annotations", former.annotations, values.annotations, actual.annotations
     )
-    warnings = merge.replaced
-    if needed := _dropped_api_addresses(body, spec):
+    warnings = merge.overtaken
+    if _has_api_address(body) and (needed := _dropped_addresses(body, spec)):
         spec = spec | {"addresses": [*needed, *spec.get("addresses", ())]}
         warnings.append(
             f"the Helm values no longer list {', '.join(needed)}, but the group has the address of "
@@ -112,20 +115,22 @@ def plan_update(entry: Entry, body: Json) -> Update:
         "/spec": spec,
     }
     patch = [{"op": "add", "path": path, "value": value} for path, value in parts.items()]
-    return Update(patch, warnings)
+    return Update(patch, warnings, _dropped_addresses(body, spec))
 
 
 def _record(values: Fields) -> dict[str, str]:
     return {APPLIED_VALUES_ANNOTATION: msgspec.json.encode(values, order="sorted").decode()}
 
 
-def _dropped_api_addresses(body: Json, spec: Json) -> list[str]:
-    """Return the addresses that ``spec`` would take from the group with the address of the API."""
+def _has_api_address(body: Json) -> bool:
     is_checked = body["metadata"].get("annotations", {}).get(API_ADDRESS_ANNOTATION) == "true"
-    if not (is_checked or body.get("status", {}).get("apiAddressUnchecked")):
-        return []
+    return is_checked or bool(body.get("status", {}).get("apiAddressUnchecked"))
+
+
+def _dropped_addresses(body: Json, spec: Json) -> list[str]:
     remaining = set(map(plain_address, spec.get("addresses", ())))
-    return [text for text in body["spec"]["addresses"] if plain_address(text) not in remaining]
+    addresses = body["spec"].get("addresses", ())
+    return [text for text in addresses if plain_address(text) not in remaining]
 
 
 def _former_values(body: Json) -> Fields:

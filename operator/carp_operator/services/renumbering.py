@@ -148,14 +148,15 @@ class FormerAddresses:
         """Return those keys of ``successors`` whose successor has worked for long enough.
 
         A successor works once it is in the status of a Service, and its group has a master. A later
-        failover does not extend the time.
+        failover does not extend the time, but an address stays while its successor has no master.
         """
         overlapping = self._overlaps.deadlines
         self._overlaps = self._overlaps.next_round()
         expired = set()
         for old, new in successors.items():
             works = new in published and new in running and running[new].status.master_node
-            if (works or old in overlapping) and self._overlaps.has_lasted(old, OVERLAP_S, now):
+            has_begun = works or old in overlapping
+            if has_begun and self._overlaps.has_lasted(old, OVERLAP_S, now) and works:
                 expired.add(old)
         return expired
 

@@ -213,17 +213,16 @@ class ResourceCache(ListWatch, Generic[Summary]):
         """
 
         def summarize_and_drop(json_object: dict[str, Any]) -> Any:
-            is_resource = (
-                isinstance(json_object.get("metadata"), dict) and "items" not in json_object
-            )
-            if not is_resource:
+            # The list has metadata too, and so has the template of a pod's volume.
+            metadata = json_object.get("metadata")
+            if not (isinstance(metadata, dict) and "name" in metadata):
                 return json_object
             self._update_untrusted(summaries, json_object)
             return None
 
         page = json.loads(data, object_hook=summarize_and_drop)
         if any(item is not None for item in page["items"] or ()):
-            raise ValueError("an item has no metadata")
+            raise ValueError("an item has no name")
         return page
 
     @_as_bad_response()

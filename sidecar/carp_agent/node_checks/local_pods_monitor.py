@@ -6,7 +6,7 @@ import socket
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 
 from carp_agent.carpnode import CarpNode
 from carp_agent.node_checks import kube_proxy
@@ -29,6 +29,8 @@ _PODS_PERIOD_S = 0.5
 """The period while the agent's pods decide."""
 _FIRST_VIEW_S = 10.0
 """How long a new agent waits for the pods, if they have to decide."""
+_OWN_PORT_S = 10.0
+"""A port that is open for so long is not that of kube-proxy, which has yet to drop the Service."""
 _DISCARD_PORT = 9
 
 
@@ -52,6 +54,8 @@ class LocalPodsMonitor:
         self._virtual_ips = frozenset[str]()
         self._backends: Backends = {}
         self._uses_pods = False
+        self._open_since: dict[int, float] = {}
+        self._answering = set[int]()
         self._lacks_services = False
         """Whether the last poll needed the Services before the view had listed them."""
         if view:
@@ -87,9 +91,11 @@ class LocalPodsMonitor:
     def poll(self, now: float) -> None:
         """Evaluate all checks once."""
         self._uses_pods = self._lacks_services = False
+        listeners = _listeners()
+        self._note_own_proxies(listeners, now)
         facts = Facts(
             node=self._node,
-            listeners=_listeners(),
+            listeners=listeners,
             is_own=functools.cache(self._is_own),
             limit=functools.cache(lambda: kube_proxy.node_port_limit(self._kube_proxy_port)),
             backends=self._last_known_backends,
@@ -112,7 +118,15 @@ class LocalPodsMonitor:
     def _own_proxy_pods(self) -> Mapping[int, bool]:
         pods = self._view.own_proxy_pods if self._view else {}
         self._lacks_services = pods is None
-        return pods or {}
+        return {port: has for port, has in (pods or {}).items() if port not in self._answering}
+
+    def _note_own_proxies(self, listeners: Container[int], now: float) -> None:
+        """Remember the proxies that open their port, so that a closed port shows their death."""
+        ports = (self._view.own_proxy_pods if self._view else None) or {}
+        since = self._open_since
+        self._open_since = {port: since.get(port, now) for port in ports if port in listeners}
+        lasting = {port for port, at in self._open_since.items() if now - at >= _OWN_PORT_S}
+        self._answering = (self._answering | lasting) & ports.keys()
 
     def _is_own(self, address: Address) -> bool:
         return str(address) not in self._virtual_ips and _is_local(address)

@@ -41,6 +41,7 @@ from carp_protocol.settings.durations import parse_limit_s
 
 _ASSIGNED_CONDITION = "kubecarp.io/AddressAssigned"
 _SLICE_CONTROLLER = "endpointslice-controller.k8s.io"
+_CLASSES = "", "kubecarp.io/carp"
 _DISCARD_PORT = 9
 _MAX_PODS = 2000
 _MAX_ENTRIES = 20_000
@@ -205,7 +206,8 @@ def _expected_grant(service: k8s.Service) -> Grant | None:
     is_asking = annotations.get(EGRESS_ANNOTATION) == "true" and service.spec.selector
     if not is_asking or service.spec.type != "LoadBalancer" or status.condition(EGRESS_CONDITION):
         return None
-    if status.load_balancer.ingress and not status.condition(_ASSIGNED_CONDITION):
+    is_foreign = status.load_balancer.ingress or service.spec.load_balancer_class not in _CLASSES
+    if is_foreign and not status.condition(_ASSIGNED_CONDITION):
         return None  # Another load balancer serves it, so the operator will not answer.
     texts = annotations.get(EGRESS_DESTINATIONS_ANNOTATION, "").replace(",", " ").split()
     try:

@@ -82,3 +82,5 @@ def test_pods_are_guarded_until_the_operator_has_answered_their_service(annotati
         "status": status,
     }
     assert read_service_untrusted(body).grant == expected
+    body["spec"]["loadBalancerClass"] = "cloud"
+    assert read_service_untrusted(body).grant == (expected if OURS in status.get("conditions", ()) else None)

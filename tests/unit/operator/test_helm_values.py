@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from carp_operator.api.names import API_ADDRESS_ANNOTATION, APPLIED_VALUES_ANNOTATION, KEPT_EDITS_ANNOTATION
-from carp_operator.helm_values.objects import Entry, Fields, new_object, plan_update
+from carp_operator.helm_values.objects import Entry, Fields, Update, new_object, plan_update
 
 A, B, C = "192.0.2.1", "192.0.2.2", "192.0.2.3"
 WEB = {"name": "web", "httpGet": {"port": 80}}
@@ -38,12 +38,20 @@ def apply(values, body):
     for operation in update.patch:
         *parents, key = operation["path"].split("/")[1:]
         (body[parents[0]] if parents else body)[key] = operation["value"]
-    assert plan_update(values, body) == ([], [])
+    assert plan_update(values, body) == Update([], [])
     return body, update.warnings
 
 
 def selector(*zones):
     return {"matchExpressions": [{"key": "zone", "operator": "In", "values": list(zones)}]}
+
+
+def zones(names):
+    return [{"matchLabels": {"zone": name}} for name in names]
+
+
+def via(gateway):
+    return {"routes": [f"default via {gateway}"]}
 
 
 def script(*words):
@@ -54,7 +62,8 @@ def script(*words):
     "field, former, edited, value, result, warning",
     [
         ("addresses", [A], [A, B], [A], [A, B], ""),
-        ("addresses", [A], [A, B], [C], [B, C], ""),
+        ("addresses", [A], [A, B], [C], [C, B], ""),
+        ("addresses", [A], [B], [C], [B, C], f"keeps {B} from an edit"),
         ("addresses", [A], [A, B], [A, B], [A, B], ""),
         ("addresses", [A, B], [A, B], [B, A], [B, A], ""),
         ("addresses", [A], [B], [A], [B], f"spec.addresses lacks {A} after an edit"),
@@ -75,8 +84,17 @@ def script(*words):
         ("healthChecks", [WEB], [STORED_WEB | {"period": "5s"}], None, [WEB | {"period": "5s"}], ""),
         ("healthChecks", [WEB, DNS], [DNS], [WEB, DNS], [DNS], "lacks web after an edit"),
         ("healthChecks", script("a"), script("a", "-x"), script("b"), script("b"), "is now"),
-        ("nodeSelector", selector("a"), selector("a", "b"), selector("c"), selector("b", "c"), ""),
-        ("udpReplyPorts", [53], [53, 123], [54], [123, 54], ""),
+        ("nodeSelector", selector("a"), selector("a", "b"), selector("c"), selector("c", "b"), ""),
+        ("nodeSelector", selector("a"), selector("b"), selector("c"), selector("c"), "is now"),
+        ("preferredNodes", zones("ab"), zones("abz"), zones("nb"), zones("nbz"), ""),
+        ("preferredNodes", zones("ab"), zones("zab"), zones("ba"), zones("zba"), ""),
+        ("preferredNodes", zones("ab"), zones("ba"), zones("ab"), zones("ba"), ""),
+        ("network", via(A), via(B), via(C), via(C), "is now"),
+        ("interface", {"name": "a"}, {"pattern": "e*"}, {"name": "b"}, {"name": "b"}, "is now"),
+        ("interface", {"name": "a"}, {"pattern": "e*"}, {"name": "a"}, {"pattern": "e*"}, "after an edit"),
+        ("interface", None, {"pattern": "e*"}, {"name": "a"}, {"name": "a"}, "is now"),
+        ("healthChecks", [WEB], [DNS | {"name": "web"}], [WEB | {"period": "5s"}], [WEB | {"period": "5s"}], "is now"),
+        ("udpReplyPorts", [53], [53, 123], [54], [54, 123], ""),
     ],
 )
 def test_the_newest_change_of_each_field_and_entry_wins(field, former, edited, value, result, warning):
@@ -114,6 +132,12 @@ def test_a_message_shows_no_header():
         _, warnings = apply(entry(spec("secret-1")), stored(spec("secret-1"), edited))
         assert len(warnings) == 1
         assert "secret" not in warnings[0]
+
+
+def test_the_addresses_that_go_are_named():
+    assert plan_update(entry({"addresses": [A]}), stored({"addresses": [A, B]}, {"addresses": [A, B, C]})).removed == [
+        B
+    ]
 
 
 def test_labels_are_merged_like_fields():

@@ -29,8 +29,14 @@ from carp_operator.api.errors import OperatorError
 
 _START_TIMEOUT_S = 30.0
 _POD_TOKEN = Path("/var/run/secrets/kubernetes.io/serviceaccount/token")
-_LOG_LINE = re.compile(rb"(?m)^[EIW]\d{4} \d\d:\d\d:(?:.*getting credentials(?s:.*)|.*\n?)")
-"""An entry of kubectl's log. That about a missing credential plugin has several lines."""
+_LOG_LINE = re.compile(
+    rb"(?m)^[EIW]\d{4} [\d:.]+ +\d+ (?:proxy\w*|upgradeaware|exec|cert_rotation|transport)\.go:"
+    rb"(?:.*getting credentials(?s:.*)|.*\n?)"
+)
+"""An entry of the proxy's log. That about a missing credential plugin has several lines.
+
+A credential plugin may log in the same format, so the name of the source file tells them apart.
+"""
 _HEALTH_CHECK = {"HTTP2_READ_IDLE_TIMEOUT_SECONDS": "5", "HTTP2_PING_TIMEOUT_SECONDS": "5"}
 """Makes kubectl drop the connection to a dead API server after 10 s, instead of 45 s."""
 _CLEAN_UP = 'read -r _; kill -s TERM -- "-$1" || kill "$1"; command -p rm -r "$2"'
@@ -83,7 +89,10 @@ def arguments(options: Options) -> list[str]:
 
 def program() -> str:
     """Return the kubectl that has started the plugin if it says so, or else that of the PATH."""
-    return shutil.which(os.environ.get("KUBECTL_PATH", "")) or "kubectl"
+    path = os.environ.get("KUBECTL_PATH", "")
+    # kubectl resolves links, and k3s acts as kubectl only under that name.
+    is_kubectl = Path(path).name.startswith("kubectl") or Path(path).name == "oc"
+    return (is_kubectl and shutil.which(path)) or "kubectl"
 
 
 def is_installed() -> bool:

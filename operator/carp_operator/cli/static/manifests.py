@@ -3,6 +3,7 @@
 Each error names the file, the object and the field.
 """
 
+import re
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_network
@@ -193,6 +194,21 @@ class _Loader(yaml.SafeLoader):
                     (_as_string(name), _as_string(label)) for name, label in value_node.value
                 ]
         return super().construct_mapping(node, deep)
+
+
+def _resolve_as_kubectl() -> None:
+    """Give plain values the types that kubectl gives them, where those of PyYAML differ."""
+    resolvers = _Loader.yaml_implicit_resolvers = {
+        first: [(tag, form) for tag, form in known if not tag.endswith((":timestamp", ":value"))]
+        for first, known in yaml.SafeLoader.yaml_implicit_resolvers.items()
+    }
+    for first in "+-0123456789":  # PyYAML reads 1:20, and some IPv6 addresses, in base 60.
+        resolvers[first].insert(0, ("tag:yaml.org,2002:str", re.compile(".*:")))
+    _Loader.add_implicit_resolver("tag:yaml.org,2002:bool", re.compile("[yYnN]$"), "yYnN")
+    _Loader.bool_values = yaml.SafeLoader.bool_values | {"y": True, "n": False}
+
+
+_resolve_as_kubectl()
 
 
 def _as_string(node: yaml.Node) -> yaml.Node:

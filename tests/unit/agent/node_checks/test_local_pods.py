@@ -131,3 +131,14 @@ def test_with_a_proxy_of_its_own_the_pods_decide_unless_that_proxy_answers(node,
     assert ("httpGet" in check) != has_pod
     server.listen()
     assert node.change() == {"httpGet": {"host": "127.0.0.1", "port": node.port}}
+
+
+@pytest.mark.parametrize("open_s, change", [(5, {"link": {"interface": "lo"}}), (10, {})])
+def test_a_proxy_of_its_own_that_has_answered_fails_the_check_when_it_dies(node, server, open_s, change):
+    node.pages.clear()
+    node.view.own_proxy_pods = {node.port: True}
+    server.listen()
+    node.change()
+    node.change(open_s)
+    server.close()
+    assert node.change(open_s + 1) == change

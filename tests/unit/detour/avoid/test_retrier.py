@@ -31,13 +31,15 @@ class Table(Node):
         monkeypatch.setattr(conntrack, "read_again", self._read_again)
         self.part = Retrier(self.kernel)
 
-    def _scan(self, _netfilter, *, status, mask):
+    def _scan(self, _netfilter, *, status, mask, hints):
         is_full = not mask & conntrack.SEEN_REPLY
         self.scans.append((self.now, is_full))
         self.processor_s += self.full_scan_s * is_full
         if self.error:
             raise self.error
-        return [one for one in self.connections if one.is_dead and one.status & mask == status]
+        found = [one for one in self.connections if one.status & mask == status]
+        found = [one for one in found if not hints or one.reply.source in hints]
+        return [one for one in found if one.is_dead], bool(found)
 
     def _read_again(self, _netfilter, connection):
         return next((one for one in self.connections if one.original == connection.original), None)
@@ -150,3 +152,11 @@ def test_a_failed_scan_is_reported_and_repeated(table):
     table.error = None
     table.run(1)
     assert (table.connections, table.part.status().problems) == ([], ())
+
+
+@pytest.mark.parametrize("pod, is_followed", [(NEW, False), (OLD, True)])
+def test_full_scans_go_on_only_while_the_former_pod_has_a_connection(table, pod, is_followed):
+    table.connections = [entry(conntrack.ESTABLISHED, pod)]
+    left_at = table.now
+    table.show(NEW, for_s=100)
+    assert any(is_full and at > left_at + 3 for at, is_full in table.scans) == is_followed

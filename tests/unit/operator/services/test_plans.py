@@ -192,6 +192,7 @@ def test_a_service_of_an_extra_class_keeps_its_address_and_is_left_again_with_th
     cluster.begin()
     cluster.rest()
     assert not checks(cluster)
+    assert {name for name, text in cluster.told if "no longer serves" in text} == {"moved", "new"}
 
 
 def test_addresses_of_a_pool_that_is_split_go_to_groups_of_their_pools(cluster: ServiceWorld) -> None:

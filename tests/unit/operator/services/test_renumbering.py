@@ -1,8 +1,12 @@
 """IPv6 addresses that are written without a prefix follow that of the nodes, and IPv4 is never disturbed."""
 
+from ipaddress import ip_address
+from types import SimpleNamespace
+
 import pytest
 
 from carp_operator.controller.cache import Kind
+from carp_operator.services.renumbering import FormerAddresses
 from lab.fakes.service_world import ServiceWorld
 
 A, B, C, ULA = "2001:db8:a::", "2001:db8:b::", "2001:db8:1::", "fd77::"
@@ -352,3 +356,16 @@ def test_a_request_for_the_loopback_address_is_told_that_it_is_no_suffix(world):
     world.service("first", annotations={"kubecarp.io/addresses": "::1"}, **IPV6)
     world.rest()
     assert "suffixes begin at ::2" in world.said("first")[1]
+
+
+def test_the_former_address_does_not_expire_while_its_successor_has_no_master():
+    old, new = ip_address(f"{A}1053"), ip_address(f"{B}1053")
+
+    def expired(now, master):
+        running = {new: SimpleNamespace(status=SimpleNamespace(master_node=master))}
+        return former.expired({old: new}, [new], running, now)
+
+    former = FormerAddresses()
+    assert [expired(0, "a"), expired(300, "")] == [set(), set()]
+    assert former.again_in_s(300) is None
+    assert expired(301, "b") == {old}
