@@ -21,7 +21,7 @@ spec:
         resources: [customresourcedefinitions]
         scope: "*"
   validations:
-    - expression: '!(oldObject.metadata.name in ["carpgroups.kubecarp.io", "carppools.kubecarp.io"])'
+    - expression: '!(oldObject.metadata.name in ["carpgroups.kubecarp.io", "carpnodes.kubecarp.io", "carppools.kubecarp.io"])'
       reason: Forbidden
       message: >-
         this CRD stays when kubecarp is uninstalled, so that your CarpPools and CarpGroups stay.

@@ -136,7 +136,7 @@ class HelmValues:
         try:
             await self._write(entry)
         except ApiError as error:
-            await self._note(target, str(error), entry)
+            await self._note(target, str(error), entry, is_final=error.is_invalid)
             await asyncio.sleep(error.retry_after_s)
         else:
             self._applied[target] = state
@@ -152,7 +152,11 @@ class HelmValues:
                 raise
             # A role can limit an apply to one name, but not a POST.
             body = await asyncio.to_thread(patch, new_object(entry), kind="apply")
-            note = "it was created from the Helm values; to delete it, first remove it there"
+            value = "pools" if entry.kind == "CarpPool" else "groups"
+            note = (
+                "it was created from the Helm values; "
+                f"to delete it, first upgrade with `--set {value}.{entry.name}=null`"
+            )
             await self._tell(entry, body, EventReason.VALUES_APPLIED, note)
             return
         update = plan_update(entry, body)
@@ -164,14 +168,16 @@ class HelmValues:
         for warning in update.warnings:
             await self._tell(entry, body, EventReason.VALUES_DIFFER, warning)
 
-    async def _note(self, target: WriteTarget, error: str, entry: Entry | None = None) -> None:
-        """Record the result of an attempt, and report an error that lasts."""
+    async def _note(
+        self, target: WriteTarget, error: str, entry: Entry | None = None, *, is_final: bool = False
+    ) -> None:
+        """Record the result of an attempt, and report an error that is final or that lasts."""
         if not error:
             self._failing_since.pop(target, None)
             self._cache.set_refused(target, "")
             return
         since = self._failing_since.setdefault(target, time.monotonic())
-        if time.monotonic() - since < _REPORT_AFTER_S:
+        if time.monotonic() - since < _REPORT_AFTER_S and not is_final:
             return
         before = self._cache.world.refused.get(target)
         self._cache.set_refused(target, error)

@@ -40,6 +40,8 @@ class Merge:
 
     canonical: Callable[[str], str] = str
     """Returns one spelling for all texts that mean the same entry of a list."""
+    keeps_edits: bool = False
+    """Whether an edit wins if the former value of its field is unknown."""
     kept: list[str] = field(default_factory=list)
     """The edits that stay although the values say something else."""
     overtaken: list[str] = field(default_factory=list)
@@ -67,7 +69,7 @@ class Merge:
             return actual
         is_secret = ".httpHeaders" in path
         old, new = ("hidden", "different") if is_secret else (_shown(actual), _shown(value))
-        if value == former:
+        if value == former or (self.keeps_edits and not former):
             self.kept.append(f"{path} is {old} after an edit, but {new} in the Helm values")
             return actual
         self.overtaken.append(f"{path} was {old}, and is now {new} as in the Helm values")

@@ -83,7 +83,10 @@ def plan_update(entry: Entry, body: Json) -> Update:
         metadata.get("labels", {}),
         metadata.get("annotations", {}),
     )
-    merge = Merge(plain_address if entry.kind == "CarpGroup" else str)
+    merge = Merge(
+        canonical=plain_address if entry.kind == "CarpGroup" else str,
+        keeps_edits=_JOB_LABEL in actual.labels,
+    )
     spec = merge.merge("spec", former.spec, values.spec, actual.spec)
     labels = merge.merge("labels", former.labels, values.labels, actual.labels)
     annotations = merge.merge(

@@ -167,3 +167,12 @@ def test_the_record_is_stale_after_a_rollback_to_the_job():
     body["metadata"]["managedFields"] = [{"manager": "kubecarp-values", "operation": "Apply", "fieldsV1": owned}]
     body, warnings = apply(entry({"addresses": [B]}), body)
     assert (body["spec"], body["metadata"]["labels"], warnings) == ({"addresses": [B]}, {}, [])
+
+
+def test_an_edit_from_the_time_of_the_job_stays():
+    body = stored({}, {"addresses": [A], "vhid": 7}, labels={"kubecarp.io/from-values": "true"})
+    owned = {"f:spec": {"f:addresses": {}}}
+    body["metadata"]["managedFields"] = [{"manager": "kubecarp-values", "operation": "Apply", "fieldsV1": owned}]
+    body, (warning,) = apply(entry({"addresses": [A], "vhid": 1, "hostPorts": "Closed"}), body)
+    assert body["spec"] == {"addresses": [A], "vhid": 7, "hostPorts": "Closed"}
+    assert "spec.vhid is 7 after an edit" in warning
