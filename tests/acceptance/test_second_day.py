@@ -188,7 +188,7 @@ def test_the_last_release_keeps_its_pool_and_an_added_range_in_the_upgrade_and_t
     serve_from_added_range(cluster)
 
     rollback = "rollback", RELEASE, "1", "--namespace", NAMESPACE, "--wait"
-    with pytest.raises(LabError, match="post-rollback"):
+    with pytest.raises(LabError, match=f"The Helm values lack {ADDED}"):
         cluster.helm(*rollback, timeout_s=300)
     cluster.helm(*rollback, "--no-hooks", timeout_s=300)
     assert cluster.api.get(POOL, "lan")["spec"]["addresses"] == [RANGE, ADDED]
