@@ -147,6 +147,7 @@ def test_the_values_change_what_they_list_and_keep_the_edits(installation, opera
     after = wait_spec(api, POOL, "lan", addresses=[OTHER_RANGE, ADDED], autoAssign=True, priority=5)
     assert (after["metadata"]["uid"], after["spec"]["group"]["resetAfter"]) == (before["metadata"]["uid"], "30s")
 
+    wait_event(api, "ValuesApplied", f"the entry {RANGE} has left")
     helm.run("rollback", RELEASE, "--namespace", NAMESPACE)
     after = wait_spec(api, POOL, "lan", addresses=[RANGE, ADDED], autoAssign=False, priority=5)
     notes = upgrade(helm, "--reset-values")

@@ -136,7 +136,8 @@ class HelmValues:
         try:
             await self._write(entry)
         except ApiError as error:
-            await self._note(target, str(error), entry, is_final=error.is_invalid)
+            is_final = error.is_invalid and target in self._failing_since
+            await self._note(target, str(error), entry, is_final=is_final)
             await asyncio.sleep(error.retry_after_s)
         else:
             self._applied[target] = state
@@ -163,7 +164,7 @@ class HelmValues:
         if update.patch:
             await asyncio.to_thread(patch, update.patch, kind="json patch")
         if update.removed:
-            note = f"it has lost {', '.join(update.removed)}, which the Helm values no longer list"
+            note = f"the entry {', '.join(update.removed)} has left spec.addresses with the values"
             await self._tell(entry, body, EventReason.VALUES_APPLIED, note)
         for warning in update.warnings:
             await self._tell(entry, body, EventReason.VALUES_DIFFER, warning)

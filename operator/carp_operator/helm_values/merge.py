@@ -25,8 +25,8 @@ from carp_operator.api.rules import ACTION_FIELDS
 
 _KEYS = "name", "node", "key", "operator"
 """The fields that identify an entry of a list: a check, a header, a priority or an expression."""
-_ALTERNATIVES = frozenset({*ACTION_FIELDS, "pattern"})
-"""The fields that exclude others: the action of a check, and the pattern of an interface."""
+_KIND = frozenset({*ACTION_FIELDS, "name", "pattern"})
+"""The fields that exclude each other: the actions of a check, and the ways to name an interface."""
 _ADDRESSES = "spec.addresses"
 _SHOWN = 100
 
@@ -76,9 +76,16 @@ class Merge:
         return value
 
     def _merge_maps(self, path: str, former: Json, value: Json | None, actual: Json) -> Any:
-        has_other_kind = value and value.keys() & _ALTERNATIVES != actual.keys() & _ALTERNATIVES
-        if has_other_kind and path.endswith((".interface", "]")):
-            return self._choose(path, former, value, actual)
+        if (
+            value
+            and value.keys() & _KIND != actual.keys() & _KIND
+            and path.endswith((".interface", "]"))
+        ):
+            maps = former, value, actual
+            kinds = [{key: one[key] for key in one.keys() & _KIND} for one in maps]
+            rests = [{key: one[key] for key in one.keys() - _KIND} for one in maps]
+            kind = kinds[1] if kinds[0] == kinds[2] else self._choose(path, *kinds)
+            return self._merge_maps(path, *rests) | kind
         value = value or {}
         merged = {
             key: self.merge(f"{path}.{key}", former.get(key), value.get(key), actual.get(key))
@@ -92,7 +99,7 @@ class Merge:
         formers, values, actuals = map(self._by_identity, (former, value or [], actual))
         added = [key for key in actuals if key not in formers and key not in values]
         has_new = bool(values.keys() - formers.keys() - actuals.keys())
-        # Both have put something else in the place of one entry, such as another default route.
+        # Both have put something else in the place of one entry, such as another zone.
         is_contested = added and has_new and formers.keys() - values.keys() - actuals.keys()
         if is_contested and path == _ADDRESSES:
             names = ", ".join(label for label, _ in added)
@@ -100,9 +107,7 @@ class Merge:
         elif path.endswith(".command") or (is_contested and not path.endswith(".healthChecks")):
             # The words of a command make sense only together.
             return self._choose(path, former, value, actual)
-        # The order can matter. What an edit has put before all values stays there.
-        first = actuals if value == former else takewhile(added.__contains__, actuals)
-        order = dict.fromkeys((*first, *values, *actuals) if formers else (*actuals, *values))
+        order = _order(formers, values, actuals)
         merged = (self._merge_entry(path, key, formers, values, actuals) for key in order)
         return [entry for entry in merged if entry is not None]
 
@@ -111,7 +116,8 @@ class Merge:
         if actual is None and former == value:
             self.kept.append(f"{path} lacks {key[0]} after an edit, but the Helm values list it")
             return None
-        if actual is not None and not isinstance(actual, dict):  # Only the spelling can differ.
+        # Apart from maps and routes, entries with one label differ only in their spelling.
+        if actual is not None and not (isinstance(actual, dict) or path.endswith(".routes")):
             return None if value is None and former is not None else actual
         if value is None and actual != former:
             return actual  # Its edited fields alone would be no valid entry.
@@ -122,9 +128,28 @@ class Merge:
         found: _Entries = {}
         for entry in entries:
             label = self.canonical(entry) if isinstance(entry, str) else _label(entry)
+            if isinstance(entry, str) and " via " in entry:  # A route, of IPv4 or IPv6.
+                label = entry.partition(" via ")[0] + " (IPv6)" * (":" in entry)
             counts[label] += 1
             found[label, counts[label]] = entry
         return found
+
+
+def _order(formers: _Entries, values: _Entries, actuals: _Entries) -> list[tuple[str, int]]:
+    """Return the keys of a merged list. The order can matter, as in ``preferredNodes``."""
+    if not formers:
+        return list(actuals | values)
+    if [key for key in formers if key in values] != [key for key in values if key in formers]:
+        first = takewhile(lambda key: key not in formers | values, actuals)
+        return list(dict.fromkeys((*first, *values, *actuals)))
+    # The order of the object stays, and a new value follows all values that are before it.
+    order = list(actuals)
+    place = 0
+    for key in values:
+        if key not in order:
+            order.insert(place, key)
+        place = max(place, order.index(key) + 1)
+    return order
 
 
 def without_defaults(schema: Json, former: Any, actual: Any) -> Any:

@@ -1,7 +1,7 @@
 """Decides what one entry of the Helm values changes in its CarpPool or CarpGroup."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Literal, NamedTuple
 
 import msgspec
@@ -93,7 +93,12 @@ def plan_update(entry: Entry, body: Json) -> Update:
         "annotations", former.annotations, values.annotations, actual.annotations
     )
     warnings = merge.overtaken
-    if _has_api_address(body) and (needed := _dropped_addresses(body, spec)):
+    if spec.get("addresses") == []:
+        spec = spec | {"addresses": body["spec"]["addresses"]}
+        warnings.append(
+            "the Helm values and an edit together leave no address, so it keeps its own"
+        )
+    if _has_api_address(body) and (needed := _dropped_addresses(body, spec, plain_address)):
         spec = spec | {"addresses": [*needed, *spec.get("addresses", ())]}
         warnings.append(
             f"the Helm values no longer list {', '.join(needed)}, but the group has the address of "
@@ -118,7 +123,7 @@ def plan_update(entry: Entry, body: Json) -> Update:
         "/spec": spec,
     }
     patch = [{"op": "add", "path": path, "value": value} for path, value in parts.items()]
-    return Update(patch, warnings, _dropped_addresses(body, spec))
+    return Update(patch, warnings, _dropped_addresses(body, spec, merge.canonical))
 
 
 def _record(values: Fields) -> dict[str, str]:
@@ -130,10 +135,10 @@ def _has_api_address(body: Json) -> bool:
     return is_checked or bool(body.get("status", {}).get("apiAddressUnchecked"))
 
 
-def _dropped_addresses(body: Json, spec: Json) -> list[str]:
-    remaining = set(map(plain_address, spec.get("addresses", ())))
+def _dropped_addresses(body: Json, spec: Json, canonical: Callable[[str], str]) -> list[str]:
+    remaining = set(map(canonical, spec.get("addresses", ())))
     addresses = body["spec"].get("addresses", ())
-    return [text for text in addresses if plain_address(text) not in remaining]
+    return [text for text in addresses if canonical(text) not in remaining]
 
 
 def _former_values(body: Json) -> Fields:

@@ -40,8 +40,8 @@ _FIRST_SCAN_S = 0.5
 An earlier scan would miss the attempts that clients are about to make, and put off the next scan
 until after their first retransmission, which follows after a second.
 """
-_PROXY_SYNC_S = 2.0
-"""The time in which kube-proxy usually stops giving connections to a pod that has left."""
+_PROXY_SYNC_S = 10.0
+"""The time in which even a busy kube-proxy stops giving connections to a pod that has left."""
 _BACKOFF = 0.25
 """The pause between two scans, as a share of the time since the last pod has left."""
 _HANDSHAKE_S = 0.1
@@ -68,10 +68,8 @@ class Retrier:
         self._left_at = -math.inf
         """When a frontend last lost a pod."""
         self._departed: dict[bytes, float] = {}
-        """The pods for which full scans are needed, and when each has left.
-
-        The key is empty for the unknown pods before the first view.
-        """
+        """When each pod has left. The key is empty for the unknown pods before the first view."""
+        self._needs_full_scan = False
         self._scanned_at = time.monotonic() - _PERIOD_S
         self._first_scan_at = -math.inf
         self._allowed_at = {_FULL: -math.inf, _QUICK: -math.inf}
@@ -125,6 +123,7 @@ class Retrier:
         # Pods may have left while no detour ran, so the first view counts as a change too.
         if left or not before:
             self._left_at = now
+            self._needs_full_scan = True
             recent = {pod: at for pod, at in self._departed.items() if now - at < PROXY_LAG_S}
             pods = [target.address for target in left] if before else [b""]
             self._departed = recent | dict.fromkeys(pods, now)
@@ -138,19 +137,20 @@ class Retrier:
         if age_s >= PROXY_LAG_S:
             return math.inf
         pause_s = max(_PERIOD_S, _BACKOFF * age_s)
-        allowed_at = min(self._allowed_at.values()) if self._departed else self._allowed_at[_QUICK]
+        masks = (_FULL, _QUICK) if self._needs_full_scan else (_QUICK,)
+        allowed_at = min(self._allowed_at[mask] for mask in masks)
         return max(self._scanned_at + pause_s, self._first_scan_at, allowed_at)
 
     def _scan(self, now: float) -> None:
         self._scanned_at = now
         began_s = time.thread_time()
-        mask = _FULL if self._departed and now >= self._allowed_at[_FULL] else _QUICK
+        mask = _FULL if self._needs_full_scan and now >= self._allowed_at[_FULL] else _QUICK
         hints = () if mask == _QUICK or b"" in self._departed else self._departed
         dead, has_any = conntrack.dead_connections(
             self._netfilter, status=conntrack.TRANSLATED, mask=mask, hints=hints
         )
         if mask == _FULL and not has_any and now - self._left_at >= _PROXY_SYNC_S:
-            self._departed = {}  # They have no connection that they could reset.
+            self._needs_full_scan = False  # Those pods have no connection that they could reset.
         self._suspects = _misdirected(dead, self._followed)
         self._allowed_at[mask] = now + _PAUSE_FACTOR * (time.thread_time() - began_s)
         self._delete_at = time.monotonic() + _HANDSHAKE_S

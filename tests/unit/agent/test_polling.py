@@ -105,7 +105,7 @@ def test_local_pods_are_polled_often_only_while_they_decide(monkeypatch, checks,
     monkeypatch.setattr(local_pods_monitor, "pod_checks", lambda _: checks)
     monkeypatch.setattr(local_pods_monitor, "change_for", change_for)
     monkeypatch.setattr(local_pods_monitor, "server_sockets", {"TCP": []}.get)
-    paused, monitor = [], local_pods_monitor.LocalPodsMonitor("a", 0, Mock(backends={}), Mock())
+    paused, monitor = [], local_pods_monitor.LocalPodsMonitor("a", 0, Mock(backends={}, own_proxy_pods={}), Mock())
     monitor._wake.wait = wait
     monitor.follow(watched_node("a", "uid", 1, {}, {}))
     monitor.run()

@@ -18,6 +18,7 @@ STORED_WEB = {
     "demotion": 128,
     "onFailure": "Demote",
 }
+SLOW = {"failureThreshold": 10}
 DNS = {"name": "dns", "tcpSocket": {"port": 53}}
 
 
@@ -50,8 +51,8 @@ def zones(names):
     return [{"matchLabels": {"zone": name}} for name in names]
 
 
-def via(gateway):
-    return {"routes": [f"default via {gateway}"]}
+def via(gateway, *routes):
+    return {"routes": [f"default via {gateway}", *routes]}
 
 
 def script(*words):
@@ -63,7 +64,7 @@ def script(*words):
     [
         ("addresses", [A], [A, B], [A], [A, B], ""),
         ("addresses", [A], [A, B], [C], [C, B], ""),
-        ("addresses", [A], [B], [C], [B, C], f"keeps {B} from an edit"),
+        ("addresses", [A], [B], [C], [C, B], f"keeps {B} from an edit"),
         ("addresses", [A], [A, B], [A, B], [A, B], ""),
         ("addresses", [A, B], [A, B], [B, A], [B, A], ""),
         ("addresses", [A], [B], [A], [B], f"spec.addresses lacks {A} after an edit"),
@@ -89,11 +90,16 @@ def script(*words):
         ("preferredNodes", zones("ab"), zones("abz"), zones("nb"), zones("nbz"), ""),
         ("preferredNodes", zones("ab"), zones("zab"), zones("ba"), zones("zba"), ""),
         ("preferredNodes", zones("ab"), zones("ba"), zones("ab"), zones("ba"), ""),
+        ("preferredNodes", zones("ab"), zones("ba"), zones("abc"), zones("bac"), ""),
+        ("preferredNodes", zones("ab"), zones("azb"), zones("abc"), zones("azbc"), ""),
+        ("network", via(A), via(B, f"10.9.0.0/16 via {A}"), via(C), via(C, f"10.9.0.0/16 via {A}"), "is now"),
+        ("network", via(A), via(A, "default via fe80::1"), via(C), via(C, "default via fe80::1"), ""),
+        ("healthChecks", [WEB], [WEB | SLOW], [DNS | {"name": "web"}], [DNS | {"name": "web"} | SLOW], ""),
         ("network", via(A), via(B), via(C), via(C), "is now"),
         ("interface", {"name": "a"}, {"pattern": "e*"}, {"name": "b"}, {"name": "b"}, "is now"),
         ("interface", {"name": "a"}, {"pattern": "e*"}, {"name": "a"}, {"pattern": "e*"}, "after an edit"),
         ("interface", None, {"pattern": "e*"}, {"name": "a"}, {"name": "a"}, "is now"),
-        ("healthChecks", [WEB], [DNS | {"name": "web"}], [WEB | {"period": "5s"}], [WEB | {"period": "5s"}], "is now"),
+        ("healthChecks", [WEB], [DNS | {"name": "web"}], [WEB | SLOW], [DNS | {"name": "web"} | SLOW], "after an edit"),
         ("udpReplyPorts", [53], [53, 123], [54], [54, 123], ""),
     ],
 )
@@ -113,7 +119,7 @@ ADDRESSES = st.lists(st.sampled_from([f"192.0.2.{host}" for host in range(6)]), 
 def test_only_an_address_that_the_values_have_dropped_is_removed(former, edited, value):
     body, _ = apply(entry({"addresses": value}), stored({"addresses": former}, {"addresses": edited}))
     dropped, added = set(former) - set(value), set(value) - set(former)
-    assert sorted(body["spec"]["addresses"]) == sorted(set(edited) - dropped | added)
+    assert sorted(body["spec"]["addresses"]) == sorted(set(edited) - dropped | added or edited)
 
 
 def test_a_disagreement_is_noted_on_the_object_until_it_ends():

@@ -159,4 +159,16 @@ def test_full_scans_go_on_only_while_the_former_pod_has_a_connection(table, pod,
     table.connections = [entry(conntrack.ESTABLISHED, pod)]
     left_at = table.now
     table.show(NEW, for_s=100)
-    assert any(is_full and at > left_at + 3 for at, is_full in table.scans) == is_followed
+    assert any(is_full and at > left_at + 15 for at, is_full in table.scans) == is_followed
+
+
+def test_a_pod_that_a_slow_proxy_still_uses_is_not_forgotten_when_another_one_leaves(table):
+    third = Endpoint(packed("10.244.3.2"), 2049, "d")
+    table.show(NEW, third, for_s=20)
+    table.connections = [
+        entry(conntrack.ESTABLISHED, third)._replace(original=conntrack.Direction(TCP, CLIENT, 701, VIP, 2049))
+    ]
+    table.show(NEW, for_s=2)
+    table.connections.append(entry(SYN_SENT))
+    table.run(5)
+    assert [one.reply.source for one in table.connections] == [third.address]

@@ -358,6 +358,7 @@ def test_every_event_reason_is_tested() -> None:
     of_marks = {EventReason.PODS_MARKED}  # tests/chart/test_mark_pods.py
     of_writes = {EventReason.WRITE_UNDONE}  # test_undone_writes.py
     of_writes.add(EventReason.WRITE_REFUSED)  # controller/test_reconciler.py
+    of_writes |= {EventReason.VALUES_APPLIED, EventReason.VALUES_DIFFER}  # tests/chart/test_objects.py
     of_services.add(EventReason.AT_RISK)  # cli/test_warnings.py
     of_services.add(EventReason.EGRESS_FAILED)  # egress/test_planner.py
     assert {reason for reason in EventReason if f'"{reason}"' not in here} == of_services | of_marks | of_writes
