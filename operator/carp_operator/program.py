@@ -80,7 +80,8 @@ class _Leader:
 
     def readiness_error(self) -> str:
         """Return why no replica acts on changes, or an empty string for ``/readyz``."""
-        if self.world() is not None:
+        # After `helm install --wait`, users expect the objects of the values.
+        if self.world() is not None and not (self._term and self._term.awaits_values):
             return ""
         if self._leads_since is not None and not self._term_error:
             # A failed probe is a warning Event, and a change of the leader is no fault.

@@ -93,10 +93,14 @@ class Term:
         is_hung = self.is_synced and idle_s > _HUNG_AFTER_S
         return f"the loop hangs for {idle_s:.0f} s" if is_hung else ""
 
+    @property
+    def awaits_values(self) -> bool:
+        """Whether the pools and groups of the Helm values are about to be created."""
+        return any(values.is_starting for values in self._values)
+
     async def work(self) -> None:
         """Watch and reconcile until an ApiError or a WatchError. Any other exception is a bug."""
         await check_definitions(self._api, services=self._services)
-        # The values do not wait for the watches, so their objects exist when Helm has waited.
         await until_one_ends(
             self._reconcile(),
             *(watch.run() for watch in self.watches),

@@ -134,8 +134,6 @@ def wait_later_range(cluster, is_there=True):
 def test_nothing_that_the_user_has_set_is_lost(cluster, tool, name):
     user = tool(cluster, name)
     user.change(*POOL_OPTION, *GROUP_OPTION)
-    cluster.plane.run("kubectl", "wait", "--for=create", "carppool/lan")
-    cluster.plane.run("kubectl", "wait", "--for=create", "carpgroup/ingress")
     assert len(EDITS) >= 5
     assert len(SETTINGS) >= 2
     for command in EDITS:

@@ -32,6 +32,8 @@ _PAUSE_S = 0.2
 _RETRY_S = (0.5, 30.0)
 _REPORT_AFTER_S = 5.0
 """How long an error has to last. Helm writes the ConfigMap before the CRDs and our rights."""
+_FIRST_ROUND_S = 10.0
+"""For how long a new leader is not ready because the objects of the values are missing."""
 _WRITE = {"fieldManager": FIELD_MANAGER, "fieldValidation": "Strict"}
 _ALL = WriteTarget(Written.VALUES, "")
 
@@ -51,6 +53,12 @@ class HelmValues:
         self._applied: dict[WriteTarget, object] = {}
         """Each entry that needs no write, with the state of its object at that time."""
         self._failing_since: dict[WriteTarget, float] = {}
+        self._first_round_ends = time.monotonic() + _FIRST_ROUND_S
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether the first objects are still to come. An error ends that after a few seconds."""
+        return time.monotonic() < self._first_round_ends
 
     def wake(self) -> None:
         self._woken.set()
@@ -110,6 +118,8 @@ class HelmValues:
                 await self._apply_if_due(target, entry)
             if is_done := self._applied.keys() == entries.keys():
                 backoff.reset()
+            if is_done and entries:
+                self._first_round_ends = 0.0
             await asyncio.sleep(_PAUSE_S)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(None if is_done else backoff.next_s()):
