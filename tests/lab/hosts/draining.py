@@ -81,9 +81,13 @@ def add_source_routing(host, priority):
 
 
 def entries_at(host, address):
-    """Return the conntrack entries of the TCP connections to an address."""
+    """Return the conntrack entries of the TCP connections to an address.
+
+    A probe of the draining is none. If it returns after the rules have gone, a host that forwards gets an entry for it.
+    """
     family = "ipv6" if ":" in address else "ipv4"
-    return host.namespace.run("conntrack", "-L", "-f", family, "-p", "tcp", "-d", address).splitlines()
+    entries = host.namespace.run("conntrack", "-L", "-f", family, "-p", "tcp", "-d", address).splitlines()
+    return [entry for entry in entries if " sport=9112 dport=9 " not in entry]
 
 
 def wait_draining(member, state, **expected):
