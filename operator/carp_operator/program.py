@@ -88,6 +88,8 @@ class _Leader:
             is_new = time.monotonic() <= self._leads_since + _FIRST_READ_S
             return "" if self._has_been_ready and is_new else _NOT_READ
         error = self._term_error or (self.lease.problem if self.lease else "")
+        if self._settings.values_config_map and self.lease and not self.lease.has_seen_leader:
+            error = error or "no replica is known to have applied the Helm values"
         self._has_been_ready |= not error
         return error
 

@@ -73,6 +73,8 @@ class Lease:
         cancelled renewal has finished before the Lease is released.
         """
         self._is_held_by_other = False
+        self.has_seen_leader = False
+        """Whether another replica has renewed the Lease. One that was uninstalled does not."""
         self._retry_after_s = 0.0
         """The pause that an overloaded API server asked for at the last attempt."""
         self.problem = "the lease has not been requested yet"
@@ -175,6 +177,7 @@ class Lease:
         if spec.holder_identity in ("", self._identity):
             return True
         if self._last_change[0] != version:
+            self.has_seen_leader = bool(self._last_change[0])
             self._last_change = (version, time.monotonic())
         unchanged_s = time.monotonic() - self._last_change[1]
         return unchanged_s > (spec.lease_duration_seconds or DURATION_S)

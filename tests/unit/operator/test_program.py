@@ -194,3 +194,15 @@ async def test_objects_deleted_during_a_broken_watch_leave_the_cache(
     async with asyncio.timeout(DEADLINE_S):
         while world.secrets:  # noqa: ASYNC110  nobody else tells
             await asyncio.sleep(0.01)
+
+
+async def test_with_helm_values_a_standby_is_ready_only_once_it_has_seen_a_living_leader():
+    stored = {"metadata": {"resourceVersion": "1"}, "spec": {"holderIdentity": "uninstalled"}}
+    settings = Settings(namespace="kubecarp", values_config_map="kubecarp-values")
+    standby = program._Leader(settings, SimpleNamespace(get=lambda _: stored), Metrics())
+    for _ in range(2):
+        await standby.lease._attempt()
+        assert "Helm values" in standby.readiness_error()
+    stored["metadata"]["resourceVersion"] = "2"
+    await standby.lease._attempt()
+    assert standby.readiness_error() == ""
