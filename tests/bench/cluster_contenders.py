@@ -181,7 +181,6 @@ class MetalLB(Contender):
 
     def install(self, cluster: RealCluster) -> None:
         text = (source("metallb-speaker") / "config/manifests/metallb-native.yaml").read_text()
-        text = text.replace(MetalLB.namespace, self.namespace)
         bodies = [body for body in yaml.safe_load_all(text) if body["kind"] != "ValidatingWebhookConfiguration"]
         for body in bodies:
             match body["kind"], body["metadata"]["name"]:

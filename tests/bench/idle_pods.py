@@ -23,7 +23,7 @@ from lab.clusters.real_cluster import READY_S, RealCluster
 from lab.hosts.namespace import wait_until
 from lab.programs import own_clock
 from lab.released import LAST_RELEASE, LAST_VERSION, unpack
-from lab.traffic.web_server import ask, wait_web_servers, web_server
+from lab.traffic.web_server import ask
 from tools.programs import build
 
 CONTENDERS = ("kubecarp", LAST_VERSION, "MetalLB")
@@ -53,9 +53,9 @@ class _WithOwnClocks(PodNetwork):
     launcher = own_clock.COMMAND
 
 
-def serve(cluster, contender, policies, addresses=()):
+def serve(cluster, contender, policies):
     """Apply a Service for each of these traffic policies, and wait until each answers."""
-    addresses = addresses or [f"10.77.0.{100 + number}" for number in range(len(policies))]
+    addresses = [f"10.77.0.{100 + number}" for number in range(len(policies))]
     for number, (address, policy) in enumerate(zip(addresses, policies, strict=True)):
         cluster.apply(contender.service(f"web-{number}", address, externalTrafficPolicy=policy))
     for address in addresses:
@@ -96,18 +96,18 @@ def pod_memory_mb(cluster):
 
 
 @contextlib.contextmanager
-def cluster_of(name, beside=()):
-    """Yield a cluster with the web servers, and the contender. The nodes get the images of ``beside`` too."""
+def cluster_of(name):
+    """Yield a cluster in which this contender and the web servers run, and the contender."""
     with tempfile.TemporaryDirectory(prefix="kubecarp-bench-") as folder:
         contender = {"kubecarp": Kubecarp, "MetalLB": MetalLB}.get(
             name, lambda: Released(unpack(LAST_RELEASE, Path(folder)))
         )()
         contender.pool = _POOL
-        build(*{program for one in (contender, *beside) for program in one.programs})
-        images = list({image for one in (contender, *beside) for image in one.images()})
-        with contextlib.closing(RealCluster(packages=False, images=images, network=_WithOwnClocks())) as cluster:
-            cluster.apply(web_server())
-            wait_web_servers(cluster)
+        build(*contender.programs)
+        with contextlib.closing(
+            RealCluster(packages=False, images=contender.images(), network=_WithOwnClocks())
+        ) as cluster:
+            contender.prepare(cluster)
             yield cluster, contender
 
 
@@ -133,7 +133,6 @@ def run(contenders=CONTENDERS):
     for name in contenders:
         cases = document["contenders"][name] = []
         with cluster_of(name) as (cluster, contender):
-            contender.prepare(cluster)
             for count, policy in CASES:
                 print(f"{name}: {count} Services with {policy}", flush=True)
                 serve(cluster, contender, [policy] * count)

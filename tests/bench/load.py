@@ -2,7 +2,7 @@
 
 hosts      an idle sidecar, by number of groups, interval and members (costs.md)
 pods       an idle pod in a real cluster, beside MetalLB (idle-pods.md)
-typical    all programs of three idle nodes with ten Services, in the same seconds as MetalLB (typical-cluster.md)
+typical    all programs of three idle nodes with ten Services, beside the last release and MetalLB (typical-cluster.md)
 traffic    connections and requests, beside keepalived and a static address (data-path.md)
 idle       idle nodes and hosts, at the same time as the last release (side-by-side.json)
 deaths     the failover after a death, in the same way

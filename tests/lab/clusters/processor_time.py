@@ -1,16 +1,12 @@
 """Finds the processes of the containers on a node of a real cluster, and the processor time that they have used."""
 
 import contextlib
-import os
-import time
 from collections import defaultdict
 from pathlib import Path
 
 _CONTAINERS = {"carp-sidecar": "sidecar", "carp-agent": "agent", "carp-detour": "detour", "metallb-speaker": "speaker"}
 """By the name of their program."""
 _CONTROLLERS = {"carp-operator": "operator", "metallb-controller": "controller"}
-_KERNEL_THREAD = 0x200000
-"""PF_KTHREAD."""
 
 
 def containers_of(node):
@@ -50,23 +46,6 @@ def used_s(pids):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # The thread has just ended.
             used_ns += int(path.read_text().split()[0])
     return used_ns / 1e9
-
-
-def kernel_s():
-    """Return the processor time of this machine that belongs to no program, from an arbitrary start.
-
-    A process is charged for its system calls and for the packets that they pass on. This is the rest: the kernel's own
-    threads, and the timers and interrupts that wake an idle processor.
-    """
-    ticks = os.sysconf("SC_CLK_TCK")
-    in_programs = 0
-    for path in Path("/proc").glob("[0-9]*/stat"):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            fields = path.read_text().rpartition(")")[2].split()
-            if not int(fields[6]) & _KERNEL_THREAD:
-                in_programs += sum(map(int, fields[11:15]))  # With its children that have ended.
-    idle, iowait = map(int, Path("/proc/stat").read_text().split()[4:6])
-    return os.cpu_count() * time.monotonic() - (idle + iowait + in_programs) / ticks
 
 
 def wake_ups(pids):

@@ -58,17 +58,6 @@ def die(lab, host):
     return died
 
 
-@contextlib.contextmanager
-def dead(lab, host):
-    """Like ``die``, but the host comes back after the block, with its processes as they were."""
-    pids = host.namespace.processes()
-    try:
-        yield die(lab, host)
-    finally:
-        lab.heal(host)
-        _signal(pids, signal.SIGCONT)
-
-
 def cut(lab, host, length_s):
     with _cut_off(lab, host):
         time.sleep(length_s)

@@ -41,7 +41,7 @@ def outlive(clients, victim, died, power_off, began=None):
     """
     began = began or died
     try:
-        connected = clients.namespace.call(first_connections, clients.addresses)
+        connected = clients.namespace.call(_knock, clients.addresses)
         time.sleep(max(0.0, died + DEATH_S - time.monotonic()))
         connections = clients.finish(2.0)
     finally:
@@ -83,7 +83,7 @@ def _lost(connections):
     return sum(bool(one.error) for one in connections)
 
 
-def first_connections(addresses):
+def _knock(addresses):
     """Keep opening connections to each address until one succeeds, and return those moments."""
     connected = {}
     ends = time.monotonic() + CONNECT_S
