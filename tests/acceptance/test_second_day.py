@@ -112,7 +112,7 @@ def add_address(cluster, kind, name, address):
 
 
 def serve_from_added_range(cluster):
-    """Create the Service anew, because one that exists keeps its address without the range."""
+    """Create the Service again, because one that exists keeps its address without the range."""
     cluster.api.delete(SERVICE, "mail", "default", missing_ok=True)
     cluster.apply(web_service("mail", annotations={"kubecarp.io/addresses": IN_ADDED}))
     assert assigned(cluster.api, "mail") == [IN_ADDED]

@@ -139,7 +139,7 @@ def test_removing_100_pods_costs_a_node_with_100_000_connections_one_scan_each_s
 
 
 def _connect(pods, count):
-    """Add the entries of so many established connections through the address to these pods."""
+    """Add the entries of this number of established connections through the address to these pods."""
     vip, client = packed(VIP[4]), packed("10.78.0.1")
     common = number(3, 0xE) + number(7, 600) + nested(4, nested(1, attribute(1, bytes([conntrack.ESTABLISHED]))))
     with contextlib.closing(Netfilter()) as netfilter:

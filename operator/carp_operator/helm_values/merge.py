@@ -76,6 +76,11 @@ class Merge:
         return value
 
     def _merge_maps(self, path: str, former: Json, value: Json | None, actual: Json) -> Any:
+        """Merge field by field.
+
+        The API server refuses a check with two actions, and an interface with a name and a pattern.
+        So if the values and the object differ in those fields, one side provides all of them.
+        """
         if (
             value
             and value.keys() & _KIND != actual.keys() & _KIND

@@ -50,7 +50,7 @@ class Entry(Document):
 
 
 class Update(NamedTuple):
-    """What to write into an existing object, and what to tell its user."""
+    """The change of an existing object, and the warnings for its user."""
 
     patch: list[Json]
     """A JSON patch that fails if the object has changed meanwhile. It is empty if all is well."""
@@ -77,7 +77,8 @@ def new_object(entry: Entry) -> Json:
 def plan_update(entry: Entry, body: Json) -> Update:
     """Merge an entry into its existing object."""
     metadata = body["metadata"]
-    former, values = _former_values(body), entry.fields
+    former = _former_values(body)
+    values = entry.fields
     actual = Fields(
         without_defaults(_SPEC_SCHEMAS[entry.kind], former.spec, body["spec"]),
         metadata.get("labels", {}),
@@ -154,7 +155,7 @@ def _former_values(body: Json) -> Fields:
 
 
 def _values_of_job(body: Json) -> Fields:
-    """Return the fields that the Job of 0.12.0 has applied, and that nobody has edited since."""
+    """Return the fields that the Job of 0.12.0 has applied, and that no user has edited since."""
     metadata = body["metadata"]
     applied: Json = {}
     for manager in metadata.get("managedFields", ()):

@@ -1,6 +1,6 @@
 """The API client that sends its requests to the Unix socket of ``kubectl proxy``.
 
-The proxy does not tell us whether it has a connection, and tries to connect for 30 s. A large list
+The proxy does not report whether it has a connection, and tries to connect for 30 s. A large list
 may take just as long on a healthy server. So a short request for ``/livez`` comes first, and any
 answer to it shows that the server is there.
 """

@@ -30,7 +30,7 @@ _PODS_PERIOD_S = 0.5
 _FIRST_VIEW_S = 10.0
 """How long a new agent waits for the pods, if they have to decide."""
 _OWN_PORT_S = 10.0
-"""A port that is open for so long is not that of kube-proxy, which has yet to drop the Service."""
+"""After 10 s, an open port belongs to the Service's own proxy, and no longer to kube-proxy."""
 _DISCARD_PORT = 9
 
 

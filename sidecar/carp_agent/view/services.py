@@ -80,7 +80,7 @@ class Service(NamedTuple):
     assigned: tuple[tuple[bytes, str], ...] = ()
     """The addresses that kubecarp has assigned to the Service, each packed and as text."""
     grant: Grant | None = None
-    """What the operator has accepted or is expected to, if the Service has egress."""
+    """The egress settings that the operator has accepted, or is expected to accept."""
     created: str = ""
     has_selector: bool = True
     has_own_proxy: bool = False
@@ -202,7 +202,8 @@ def _expected_grant(service: k8s.Service) -> Grant | None:
 
     Its pods are often created in the same moment, and must not leave before the operator answers.
     """
-    annotations, status = service.metadata.annotations, service.status
+    annotations = service.metadata.annotations
+    status = service.status
     is_asking = annotations.get(EGRESS_ANNOTATION) == "true" and service.spec.selector
     if not is_asking or service.spec.type != "LoadBalancer" or status.condition(EGRESS_CONDITION):
         return None

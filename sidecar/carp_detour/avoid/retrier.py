@@ -116,7 +116,8 @@ class Retrier:
         return max(0.0, due_at - time.monotonic()) if math.isfinite(due_at) else None
 
     def _follow(self, frontends: tuple[Frontend, ...], now: float) -> None:
-        before, self._followed = self._followed, frontends
+        before = self._followed
+        self._followed = frontends
         if frontends is before:
             return
         left = _chosen(_changed(before, frontends)) - _chosen(_changed(frontends, before))
@@ -157,7 +158,8 @@ class Retrier:
 
     def _delete(self) -> None:
         """Delete the entries of the last scan, unless their pod has answered since."""
-        suspects, self._suspects = self._suspects, []
+        suspects = self._suspects
+        self._suspects = []
         for suspect in suspects:
             current = conntrack.read_again(self._netfilter, suspect)
             if current and current.is_dead and current.reply == suspect.reply:

@@ -7,7 +7,7 @@ known, and do not wait.
 
 An unknown source may also be a virtual machine or a container of another runtime, which never
 becomes known. And a pod may take hours to start. So only what arrives through the kinds of device
-that CNI plugins use is held, and each sender only for ``HOLD_S``. Senders are told apart by their
+that CNI plugins use is held, and each sender only for ``HOLD_S``. Senders are identified by their
 MAC, because a new pod may get the IP address of one that has just waited.
 """
 

@@ -161,7 +161,11 @@ class Observations(NamedTuple):
 
 
 def plan_families(view: View) -> dict[Family, Plan]:
-    """Return the plan of each address family that needs rules, by family."""
+    """Return the plan of each address family that needs rules, by family.
+
+    A pod must not leave over a family in which its Service has no address. If the pod's address in
+    that family is unknown, its guard names the pod by its address in the other family.
+    """
     plans = {
         family: plan_egress(view, family)
         for family in {Family.of(entry.address) for entry in view.egress}
@@ -197,7 +201,11 @@ def _guard(view: View, entry: Egress, pods: frozenset[bytes]) -> Guard:
 
 
 def plan_egress(view: View, family: Family) -> Plan:
-    """Compute this node's desired egress state in one family."""
+    """Compute this node's desired egress state in one family.
+
+    A pod that is starting has no address yet, so it gets a hold instead of a guard. The hold spares
+    every pod whose address is known.
+    """
     entries = [entry for entry in view.egress if Family.of(entry.address) == family]
     nodes = {name: packed(address) for name, address in view.node_addresses(family).items()}
     inside = tuple(text for text in (*view.addresses, *view.inside) if Family.of(text) == family)

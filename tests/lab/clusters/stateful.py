@@ -60,7 +60,7 @@ def written_slice(service, address, **fields):
 class SamePortClient(threading.Thread):
     """Asks five times a second on one connection, and reconnects from the same port after an error.
 
-    It never gives up a connection by itself. ``first_answers`` has the time at which each pod first answered.
+    It never gives up a connection automatically. ``first_answers`` has the time at which each pod first answered.
     """
 
     _ports = itertools.count(700)

@@ -35,7 +35,7 @@ _LOG_LINE = re.compile(
 )
 """An entry of the proxy's log. That about a missing credential plugin has several lines.
 
-A credential plugin may log in the same format, so the name of the source file tells them apart.
+A credential plugin may log in the same format, so the name of the source file distinguishes them.
 """
 _HEALTH_CHECK = {"HTTP2_READ_IDLE_TIMEOUT_SECONDS": "5", "HTTP2_PING_TIMEOUT_SECONDS": "5"}
 """Makes kubectl drop the connection to a dead API server after 10 s, instead of 45 s."""

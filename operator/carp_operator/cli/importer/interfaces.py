@@ -21,7 +21,11 @@ from carp_operator.services.subnets import Subnets
 
 
 def choose_interfaces(drafts: Sequence[PoolDraft], source: Input, report: Report) -> None:
-    """Set the interface of each pool that needs one. That takes the reports of the nodes."""
+    """Set the interface of each pool that needs one. That takes the reports of the nodes.
+
+    MetalLB answers for an address in any subnet, but kubecarp finds the interface by the subnet.
+    So a pool needs one if a part of it is outside the subnets of the nodes.
+    """
     nodes = {node.name: node for node in source.parsed("Node", read_node)}
     reports = [one for one in source.parsed("CarpNode", read_carp_node) if one.interfaces]
     subnets = Subnets(reports).ranges
